@@ -16,10 +16,12 @@ import subprocess
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.bench.programs.bench_images import private_kib
+from tests.support.builders import SLEEP, pod
 from tests.support.cluster.joined_programs import UserPodwire, users
 from tests.support.harness import wait_for
 from tests.support.programs.image_archives import busybox_layer, image, save_layout
@@ -48,10 +50,7 @@ while time.monotonic() < end:
 """
 
 
-def pod(name: str, kind: str, node: str) -> dict[str, Any]:
-    container = {"name": "main", "image": IMAGES[kind], "command": ["sleep", "100000"]}
-    spec = {"containers": [container], "nodeName": node, "terminationGracePeriodSeconds": 0}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+idle_pod = partial(pod, command=SLEEP, terminationGracePeriodSeconds=0)
 
 
 def make(podwire: UserPodwire, pods: Sequence[dict[str, Any]]) -> None:
@@ -61,7 +60,13 @@ def make(podwire: UserPodwire, pods: Sequence[dict[str, Any]]) -> None:
 
 def joins(podwire: UserPodwire) -> None:
     """Print how long after ``podwire join`` the program runs."""
-    make(podwire, [pod("a", "emulated", "node-0"), pod("b", "emulated", "node-1")])
+    make(
+        podwire,
+        [
+            idle_pod("a", "node-0", image=IMAGES["emulated"]),
+            idle_pod("b", "node-1", image=IMAGES["emulated"]),
+        ],
+    )
     podwire.kubectl("wait", "--for=condition=Ready", "pod", "--all", "--timeout=30s")
     words = [*podwire.words("join", "a"), "--", "date", "+%s.%N"]
     took = []
@@ -98,7 +103,7 @@ def starts(podwire: UserPodwire) -> None:
         for kind, times in took.items():
             name = f"{kind}-{number}"
             began = time.monotonic()
-            make(podwire, [pod(name, kind, "node-0")])
+            make(podwire, [idle_pod(name, "node-0", image=IMAGES[kind])])
             wait_for(name, lambda name=name: is_ready(podwire.get("pod", name)), every_s=0.005)
             times.append(time.monotonic() - began)
             podwire.kubectl("delete", "pod", name)
@@ -119,7 +124,7 @@ def memory(podwire: UserPodwire) -> None:
     before = private_kib(node["pid"]) + private_kib(runner)
     names = [f"many-{number}" for number in range(PODS)]
     began = time.monotonic()
-    make(podwire, [pod(name, "real", node["name"]) for name in names])
+    make(podwire, [idle_pod(name, node["name"], image=IMAGES["real"]) for name in names])
     podwire.kubectl("wait", "--for=condition=Ready", "pod", *names, "--timeout=100s")
     took = time.monotonic() - began
     price = (private_kib(node["pid"]) + private_kib(runner) - before) / PODS

@@ -18,6 +18,7 @@ from podwire.agents.controllers.deployment.core.rollout import (
 from podwire.agents.controllers.shared.core.actions import Create, Patch
 from podwire.agents.controllers.shared.core.replicas import plan_replicas
 from podwire.emulator.kube.client.meta import format_time
+from tests.support.builders import running_pod
 from tests.support.effort import examples
 
 Object = dict[str, Any]
@@ -166,17 +167,17 @@ def test_proportional_scaling_hands_out_exactly_what_is_allowed(
 def test_a_set_reaches_its_size_however_pods_die(wanted: int, ready: list[bool], seed: int) -> None:
     rng = random.Random(seed)
 
-    def pod(is_ready: bool) -> Object:
-        conditions = [{"type": "Ready", "status": str(is_ready)}]
-        status = {"phase": rng.choice(("Running", "Pending")), "conditions": conditions}
-        return {"metadata": {"name": "p"}, "spec": {"nodeName": "n"}, "status": status}
-
-    pods = [pod(is_ready) for is_ready in ready]
+    pods = [
+        running_pod(ready=is_ready, phase=rng.choice(("Running", "Pending"))) for is_ready in ready
+    ]
     for step in range(6):
         plan = plan_replicas(wanted, pods, pods)
         assert not (plan.create and plan.delete)
         pods = [p for p in pods if not any(p is gone for gone in plan.delete)]
-        pods += [pod(False) for _ in range(plan.create)]
+        pods += [
+            running_pod(ready=False, phase=rng.choice(("Running", "Pending")))
+            for _ in range(plan.create)
+        ]
         assert len(pods) == wanted
         if step < 5:
             pods = [p for p in pods if rng.random() < 0.7]

@@ -9,6 +9,7 @@ import pytest
 
 from podwire.agents.scheduler.core.algorithm import schedule
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
+from tests.support.builders import stored_pod
 
 Object = dict[str, Any]
 
@@ -39,7 +40,7 @@ def node(name: str, rng: random.Random) -> Object:
     }
 
 
-def pod(number: int, rng: random.Random) -> Object:
+def random_pod(number: int, rng: random.Random) -> Object:
     """One of few kinds, so that most have equals."""
     container: Object = {"resources": {"requests": {"cpu": rng.choice(("100m", "900m"))}}}
     spec: Object = {"containers": [container], "priority": rng.choice((0, 0, 0, 5))}
@@ -55,12 +56,7 @@ def pod(number: int, rng: random.Random) -> Object:
         case 5:
             rule = {"requiredDuringSchedulingIgnoredDuringExecution": [APART]}
             spec["affinity"] = {"podAntiAffinity": rule}
-    owner = {"uid": rng.choice("rs"), "controller": True}
-    meta = {"name": f"p{number}", "namespace": "default", "uid": f"u{number}"}
-    return {
-        "metadata": {**meta, "labels": {"app": rng.choice("abc")}, "ownerReferences": [owner]},
-        "spec": spec,
-    }
+    return stored_pod(f"p{number}", owner=rng.choice("rs"), app=rng.choice("abc"), **spec)
 
 
 class Twins:
@@ -118,9 +114,9 @@ def test_a_remembered_answer_is_the_computed_one(seed: int) -> None:
                     twins.both[0].confirm(pod_info(bound), where)
                 twins.both[1].confirm(pod_info(bound), where)
             case _:
-                wanted = pod(number, rng)
+                wanted = random_pod(number, rng)
                 if where := twins.decide(wanted, number):
-                    placed[f"u{number}"] = (wanted, where)
+                    placed[f"p{number}"] = (wanted, where)
                     for one in twins.both:
                         one.assume(pod_info(wanted), where)
     assert placed, "some pods found a node"

@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from podwire.agents.scheduler.core.algorithm import schedule
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
 from podwire.agents.scheduler.core.scheduling_queue import SchedulingQueue
+from tests.support.builders import stored_pod
 from tests.support.effort import examples
 
 Object = dict[str, Any]
@@ -21,16 +22,6 @@ Object = dict[str, Any]
 def node(name: str, cpu: int, memory: int, pods: int) -> Object:
     allocatable = {"cpu": f"{cpu}m", "memory": f"{memory}Mi", "pods": str(pods)}
     return {"metadata": {"name": name}, "spec": {}, "status": {"allocatable": allocatable}}
-
-
-def pod(number: int, cpu: int, memory: int, *, port: int = 0, owner: str = "") -> Object:
-    container: Object = {"resources": {"requests": {"cpu": f"{cpu}m", "memory": f"{memory}Mi"}}}
-    if port:
-        container["ports"] = [{"containerPort": port, "hostPort": port}]
-    meta: Object = {"name": f"p{number}", "namespace": "default", "uid": f"u{number}"}
-    if owner:
-        meta["ownerReferences"] = [{"uid": owner, "controller": True}]
-    return {"metadata": meta, "spec": {"containers": [container]}}
 
 
 pods_strategy = st.lists(
@@ -60,7 +51,15 @@ def test_no_node_is_ever_given_more_than_it_has(
     for number, (cpu, memory, count) in enumerate(nodes):
         cluster.set_node(node(f"n{number}", cpu, memory, count))
     for number, (cpu, memory, port, owner, leaves) in enumerate(pods):
-        info = pod_info(pod(number, cpu, memory, port=port, owner=owner))
+        info = pod_info(
+            stored_pod(
+                f"p{number}",
+                cpu=f"{cpu}m",
+                memory=f"{memory}Mi",
+                container={"ports": [{"containerPort": port, "hostPort": port}] if port else []},
+                owner=owner,
+            )
+        )
         decision = schedule(info, cluster, rng)
         if decision.node:
             cluster.assume(info, decision.node)
@@ -88,7 +87,7 @@ def test_replicas_of_one_owner_land_evenly(nodes: int, rounds: int, seed: int) -
     for number in range(nodes):
         cluster.set_node(node(f"n{number}", 4000, 8192, 110))
     for number in range(nodes * rounds):
-        info = pod_info(pod(number, 100, 64, owner="rs"))
+        info = pod_info(stored_pod(f"p{number}", cpu="100m", memory="64Mi", owner="rs"))
         cluster.assume(info, schedule(info, cluster, rng).node)
     assert [len(info.pods) for info in cluster.nodes()] == [rounds] * nodes
 
@@ -102,7 +101,7 @@ def test_the_same_seed_makes_the_same_choices(seed: int) -> None:
             cluster.set_node(node(f"n{number}", 4000, 8192, 110))
         chosen = []
         for number in range(7):
-            info = pod_info(pod(number, 100, 64))
+            info = pod_info(stored_pod(f"p{number}", cpu="100m", memory="64Mi"))
             chosen.append(schedule(info, cluster, rng).node)
             cluster.assume(info, chosen[-1])
         return chosen
@@ -122,15 +121,15 @@ class WaitingMachine(RuleBasedStateMachine):
 
     @rule(number=st.integers(0, 5))
     def add(self, number: int) -> None:
-        info = pod_info(pod(number, 0, 0))
+        info = pod_info(stored_pod(f"p{number}", cpu="0m", memory="0Mi"))
         self.waiting.add(info)
         self.known[info.uid] = None
 
     @rule(number=st.integers(0, 5))
     def remove(self, number: int) -> None:
-        self.waiting.remove(f"u{number}")
-        self.known.pop(f"u{number}", None)
-        self.flying.pop(f"u{number}", None)
+        self.waiting.remove(f"p{number}")
+        self.known.pop(f"p{number}", None)
+        self.flying.pop(f"p{number}", None)
 
     @rule()
     def pop(self) -> None:
@@ -182,7 +181,7 @@ TestWaiting = WaitingMachine.TestCase
 
 def test_a_pod_is_due_exactly_at_the_time_that_the_queue_announces() -> None:
     # A virtual clock stops at that time, so a rounding error would make the scheduler spin forever.
-    info, rng = pod_info(pod(0, 0, 0)), random.Random(0)
+    info, rng = pod_info(stored_pod("p0", cpu="0m", memory="0Mi")), random.Random(0)
     for _ in range(200):
         failed_at = rng.uniform(0, 1000)
         queue = SchedulingQueue()

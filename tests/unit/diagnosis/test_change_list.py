@@ -13,6 +13,7 @@ from podwire.emulator.kube.changes.records import ObjectChange
 from podwire.emulator.kube.changes.recreation import with_recreatable_objects
 from podwire.emulator.net.faults import LinkFault, ProcessFault, machines
 from podwire.emulator.net.topology import ActiveFault
+from tests.support.builders import service
 
 
 def test_only_a_clock_that_really_differs_is_corrected() -> None:
@@ -58,19 +59,18 @@ def test_a_fault_has_an_undo_only_if_healing_ends_no_other_one() -> None:
 
 
 def test_a_deleted_service_keeps_the_addresses_that_are_still_free() -> None:
-    def service(name: str, ip: str, *node_ports: int) -> dict[str, Any]:
-        ports = [{"nodePort": port} for port in node_ports]
-        spec = {"clusterIP": ip, "clusterIPs": [ip], "ports": ports}
-        return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
 
     def spec_with(*others: dict[str, Any]) -> Any:
         [change] = with_recreatable_objects([deletion], {}, others)
         return change["before"] and change["before"]["spec"]
 
-    old = service("web", "10.3.0.5", 30001, 30002)
+    address = {"clusterIP": "10.3.0.5", "clusterIPs": ["10.3.0.5"]}
+    old = service("web", ports=[{"nodePort": 30001}, {"nodePort": 30002}], **address)
     deletion = ObjectChange(time=0, actor="", before=old, after=None, is_partial=False)
-    assert spec_with(service("db", "10.3.0.5", 30001)) == {"ports": [{}, {"nodePort": 30002}]}
-    assert spec_with(service("db", "10.3.0.6"), service("web", "10.3.0.5", 30001)) == old["spec"]
+    still_free = spec_with(service("db", node_port=30001, **address))
+    assert still_free == {"selector": {"app": "web"}, "ports": [{}, {"nodePort": 30002}]}
+    other = service("db", clusterIP="10.3.0.6", clusterIPs=["10.3.0.6"])
+    assert spec_with(other, service("web", node_port=30001, **address)) == old["spec"]
 
 
 def test_since_is_a_duration_or_a_time() -> None:

@@ -12,14 +12,11 @@ from podwire.agents.apiserver.registry.services import ServiceAddresses
 from podwire.emulator.base.errors import ExhaustedError
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.net.addr import format_ip, parse_ip
-
-
-def service(name: str, **spec: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+from tests.support.builders import stored_service
 
 
 def node_port(name: str, *ports: dict[str, Any]) -> dict[str, Any]:
-    return service(name, type="NodePort", ports=list(ports))
+    return stored_service(name, type="NodePort", ports=list(ports))
 
 
 @pytest.mark.parametrize(("size", "band"), [(16, 0), (256, 16), (1 << 20, 256)])
@@ -79,7 +76,7 @@ def test_changing_the_type_releases_ports_and_address(addresses: ServiceAddresse
     old = node_port("a", {"port": 80, "nodePort": 30002})
     addresses.reserve(old, None).keep()
     address = old["spec"]["clusterIP"]
-    new = service("a", type="ExternalName", externalName="x", ports=[])
+    new = stored_service("a", type="ExternalName", externalName="x", ports=[])
     addresses.reserve(new, old).keep()
     again = node_port("b", {"port": 80, "nodePort": 30002})
     again["spec"]["clusterIP"] = address
@@ -97,18 +94,18 @@ def test_a_full_range_is_an_internal_error(addresses: ServiceAddresses) -> None:
 
 def test_stored_services_are_adopted_and_clashes_reported(addresses: ServiceAddresses) -> None:
     ports = [{"port": 80, "nodePort": 30001}]
-    a = service("a", type="NodePort", clusterIP="10.3.0.9", ports=ports)
-    b = service("b", type="NodePort", clusterIP="10.9.0.1", ports=ports)
+    a = stored_service("a", type="NodePort", clusterIP="10.3.0.9", ports=ports)
+    b = stored_service("b", type="NodePort", clusterIP="10.9.0.1", ports=ports)
     assert addresses.adopt([a, b]) == [
         "service default/b: 10.9.0.1 is out of range or already allocated",
         "service default/b: node port 30001 is out of range or already allocated",
     ]
     with pytest.raises(StatusError, match="provided IP is already allocated"):
-        addresses.reserve(service("c", clusterIP="10.3.0.9"), None)
+        addresses.reserve(stored_service("c", clusterIP="10.3.0.9"), None)
 
 
 def test_a_headless_service_takes_no_address(addresses: ServiceAddresses) -> None:
-    headless = service("a", clusterIP="None", ports=[])
+    headless = stored_service("a", clusterIP="None", ports=[])
     addresses.reserve(headless, None).keep()
     assert headless["spec"]["clusterIPs"] == ["None"]
 

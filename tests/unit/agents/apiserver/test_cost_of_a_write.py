@@ -15,18 +15,14 @@ from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as PODS
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_update
 from podwire.emulator.kube.apimachinery.objects import dump_json
+from tests.support.builders import pod
 from tests.support.operations import executed_lines
 
 KNOWN = fieldselector.selectable_fields(PODS, {})
 
 
-def pod(node: str, revision: int, **fields: object) -> Entry:
-    obj = {
-        "kind": "Pod",
-        "apiVersion": "v1",
-        "metadata": {"name": "p", "namespace": "ns", **fields},
-        "spec": {"nodeName": node} if node else {},
-    }
+def pod_entry(node: str, revision: int, **metadata: object) -> Entry:
+    obj = pod("p", node, namespace="ns", labels={}, metadata=metadata)
     return Entry("ns/p", dump_json(obj), revision)
 
 
@@ -49,7 +45,7 @@ def test_watchers_see_what_enters_and_leaves_their_selection() -> None:
         ["", "spec.nodeName=a", "spec.nodeName=b", "spec.nodeName!=a", "spec.nodeName="]
     )
     for revision, node in enumerate(["", "a", "a", "b"], 1):
-        bucket.put(pod(node, revision))
+        bucket.put(pod_entry(node, revision))
     bucket.drop("ns/p", 5)
     seen = [[(kind, event.revision) for kind, event in each.queue] for each in watchers]
     assert seen == [
@@ -69,8 +65,8 @@ def test_watchers_see_what_enters_and_leaves_their_selection() -> None:
 def test_a_change_costs_the_same_with_ten_times_the_nodes() -> None:
     def lines(nodes: int) -> int:
         bucket, watchers = watched([f"spec.nodeName=node-{number}" for number in range(nodes)])
-        bucket.put(pod("node-3", 1))
-        used = executed_lines(lambda: bucket.put(pod("node-3", 2)))
+        bucket.put(pod_entry("node-3", 1))
+        used = executed_lines(lambda: bucket.put(pod_entry("node-3", 2)))
         assert [len(each.queue) for each in watchers[:5]] == [0, 0, 0, 2, 0]
         return used
 
@@ -79,7 +75,7 @@ def test_a_change_costs_the_same_with_ten_times_the_nodes() -> None:
 
 @pytest.mark.parametrize("fields", [{}, {"labels": {"a": 'q"\\ü'}}, {"resourceVersion": "7"}])
 def test_an_object_is_sent_as_it_is_stored(fields: dict[str, object]) -> None:
-    entry = pod("a", 12, **fields)
+    entry = pod_entry("a", 12, **fields)
     event = Event(None, entry, 12)
     line = json.loads(event.line("ADDED", "v1", b'{"kind":"Pod","apiVersion":"v1",', None))
     assert line == {"type": "ADDED", "object": entry.obj}
@@ -93,7 +89,7 @@ def test_a_status_update_does_not_traverse_the_spec() -> None:
     assert PODS in load_kinds()
 
     def lines(containers: int) -> int:
-        old = pod("a", 1, uid="u").obj
+        old = pod_entry("a", 1, uid="u").obj
         old["spec"]["containers"] = [{"name": f"c{n}", "image": "i"} for n in range(containers)]
         new = {**old, "status": {"phase": "Running"}}
         made = prepare_update(PODS, new, old, subresource="status")

@@ -12,6 +12,7 @@ from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import SERVICES
 from tests.support.apiserver.api_servers import TOKEN, api_server
+from tests.support.builders import service
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,17 +27,13 @@ INSTALLED = {
 }
 
 
-def service(name: str, namespace: str, **spec: str) -> dict[str, dict[str, str]]:
-    return {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
-
-
 @pytest.mark.parametrize(
     ("new", "takes_place"),
     [
-        (service("kube-dns", "kube-system"), True),
-        (service("mine", "default", clusterIP="10.3.0.10"), True),
-        (service("kube-dns", "default"), False),
-        (service("mine", "default", clusterIP="10.3.0.11"), False),
+        (service("kube-dns", namespace="kube-system"), True),
+        (service("mine", namespace="default", clusterIP="10.3.0.10"), True),
+        (service("kube-dns", namespace="default"), False),
+        (service("mine", namespace="default", clusterIP="10.3.0.11"), False),
     ],
 )
 def test_the_installed_service_is_replaced(
@@ -47,17 +44,17 @@ def test_the_installed_service_is_replaced(
 
 
 def test_a_service_of_the_same_name_gets_the_address() -> None:
-    own = service("kube-dns", "kube-system")
+    own = service("kube-dns", namespace="kube-system")
     inherit_address(INSTALLED, own)
-    assert own["spec"] == {"clusterIP": "10.3.0.10"}
-    other = service("kube-dns", "kube-system", clusterIP="10.3.0.99")
+    assert own["spec"]["clusterIP"] == "10.3.0.10"
+    other = service("kube-dns", namespace="kube-system", clusterIP="10.3.0.99")
     inherit_address(INSTALLED, other)
-    assert other["spec"] == {"clusterIP": "10.3.0.99"}
+    assert other["spec"]["clusterIP"] == "10.3.0.99"
 
 
 async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: Path) -> None:
     inside, config = InsideAccess(), KubeConfig("https://127.0.0.1:1", token=TOKEN)
-    wanted = service("kube-dns", "kube-system") | {"spec": {"ports": [{"port": 53}]}}
+    wanted = service("kube-dns", namespace="kube-system", port=53)
     async with api_server(tmp_path, inside=inside), inside.client(config) as client:
         old = await client.create(SERVICES, wanted)
         # The store responds before its watch reports that the old one is deleted.
@@ -69,5 +66,8 @@ async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: 
 def test_status_names_the_dns_service_and_whether_the_user_installed_it() -> None:
     assert name_of_dns(None) == ""
     assert name_of_dns(INSTALLED) == "kube-system/kube-dns"
-    assert name_of_dns(service("kube-dns", "kube-system")) == "kube-system/kube-dns (your own)"
-    assert name_of_dns(service("mine", "default")) == "default/mine"
+    assert (
+        name_of_dns(service("kube-dns", namespace="kube-system"))
+        == "kube-system/kube-dns (your own)"
+    )
+    assert name_of_dns(service("mine", namespace="default")) == "default/mine"

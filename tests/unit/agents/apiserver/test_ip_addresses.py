@@ -16,6 +16,7 @@ from podwire.emulator.kube.apimachinery.lifecycle import new_uid, prepare_create
 from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from tests.support.apiserver.api_servers import TOKEN, MemoryStore, api_server
+from tests.support.builders import service
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -59,10 +60,6 @@ async def serving(directory: Path, store: MemoryStore | None = None) -> AsyncIte
 async def api(tmp_path: Path) -> AsyncIterator[Api]:
     async with serving(tmp_path) as found:
         yield found
-
-
-def service(name: str, **spec: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], **spec}}
 
 
 async def test_an_ip_address_exists_as_long_as_its_service_has_it(api: Api) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -11,13 +11,10 @@ from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.portmap import PortMapping, port_mappings, set_up, tear_down
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
-
-
-def pod(*ports: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    return {"spec": {"containers": [{"name": "c", "ports": list(ports)}], **spec}}
 
 
 def nat(ns: NetNs) -> str:
@@ -32,10 +29,14 @@ def ns() -> NetNs:
 def test_mappings_are_those_with_a_host_port() -> None:
     found = port_mappings(
         pod(
-            {"containerPort": 80},
-            {"containerPort": 80, "hostPort": 8080},
-            {"containerPort": 53, "hostPort": 53, "protocol": "UDP", "hostIP": "0.0.0.0"},
-            {"containerPort": 9, "hostPort": 9, "hostIP": "127.0.0.1"},
+            container={
+                "ports": [
+                    {"containerPort": 80},
+                    {"containerPort": 80, "hostPort": 8080},
+                    {"containerPort": 53, "hostPort": 53, "protocol": "UDP", "hostIP": "0.0.0.0"},
+                    {"containerPort": 9, "hostPort": 9, "hostIP": "127.0.0.1"},
+                ]
+            },
             initContainers=[
                 {"name": "i", "ports": [{"containerPort": 1, "hostPort": 1}]},
                 {
@@ -53,7 +54,13 @@ def test_mappings_are_those_with_a_host_port() -> None:
         ("tcp", 2, 2, "", 0),
     )
     with pytest.raises(CniError, match="hostPort 8080"):
-        port_mappings(pod({"containerPort": 80, "hostPort": 8080, "hostIP": "localhost"}))
+        port_mappings(
+            pod(
+                container={
+                    "ports": [{"containerPort": 80, "hostPort": 8080, "hostIP": "localhost"}]
+                }
+            )
+        )
 
 
 def test_the_rules_are_those_of_portmap(ns: NetNs) -> None:
@@ -108,7 +115,7 @@ def test_an_sctp_host_port_gets_its_rules(ns: NetNs) -> None:
 def test_a_host_ip_limits_a_port_to_its_family(ns: NetNs) -> None:
     hosts = enumerate(("", "0.0.0.0", "::", "fd00::9"), 1)
     ports = ({"containerPort": 80, "hostPort": port, "hostIP": ip} for port, ip in hosts)
-    mappings = port_mappings(pod(*ports))
+    mappings = port_mappings(pod(container={"ports": [*ports]}))
     set_up(ns, "net", "pod", "10.2.0.5", "10.2.0.0/24", mappings)
     set_up(ns, "net", "pod", "fd00:1::5", "fd00:1::/64", mappings)
     rules = run_iptables(ns.netfilter.of(6), ["-t", "nat", "-S"]).stdout

@@ -12,6 +12,7 @@ from podwire.agents.controllers.shared.pace import FEW, MAX_REST_S, REST_FACTOR,
 from podwire.agents.controllers.shared.service_pods import ServicePods
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from tests.support.apiserver.local_informer import Collection
+from tests.support.builders import running_pod, stored_service
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
@@ -26,8 +27,8 @@ class Cluster:
         self.queued: list[str] = []
         self.pods = ServicePods(self, self)  # type: ignore[arg-type]
         for number in range(services):
-            self.collections[SERVICES].put(service(number))
-            self.collections[PODS].put(pod(number))
+            self.collections[SERVICES].put(stored_service(f"s{number}", selector=selector(number)))
+            self.collections[PODS].put(backend(number))
         self.queued.clear()
 
     def informer(self, resource: Resource) -> Collection:
@@ -37,28 +38,19 @@ class Cluster:
         self.queued.append(key)
 
 
-def service(number: int) -> dict[str, Any]:
-    selector = {"app": f"a{number}", "tier": "web"}
-    return {
-        "metadata": {"namespace": "default", "name": f"s{number}"},
-        "spec": {"selector": selector},
-    }
+def selector(number: int) -> dict[str, str]:
+    return {"app": f"a{number}", "tier": "web"}
 
 
-def pod(number: int, ip: str = "") -> dict[str, Any]:
-    labels = {"app": f"a{number}", "tier": "web", "more": "x"}
-    return {
-        "metadata": {"namespace": "default", "name": f"p{number}", "labels": labels},
-        "spec": {},
-        "status": {"podIP": ip},
-    }
+def backend(number: int, ip: str = "") -> dict[str, Any]:
+    return running_pod(f"p{number}", ip=ip, ready=False, labels=selector(number) | {"more": "x"})
 
 
 def cost_of_a_pod(services: int) -> int:
     cluster = Cluster(services)
 
     def change() -> None:
-        cluster.collections[PODS].put(pod(7, "10.2.0.7"))
+        cluster.collections[PODS].put(backend(7, "10.2.0.7"))
         found = cluster.pods.of(cluster.pods.service("default/s7"))
         assert [one["metadata"]["name"] for one in found] == ["p7"]
 
@@ -73,12 +65,12 @@ def test_a_pod_costs_the_same_among_ten_times_as_many_services() -> None:
 
 def test_a_pod_that_leaves_a_service_is_noticed() -> None:
     cluster = Cluster(3)
-    starting, moved = pod(1), pod(1, "10.2.0.1")
+    starting, moved = backend(1), backend(1, "10.2.0.1")
     for each in (starting, moved):
         each["metadata"]["labels"] = {"app": "a2", "tier": "web"}
     cluster.collections[PODS].put(starting)
     assert not cluster.queued, "without an address it was behind neither"
-    cluster.collections[PODS].put(pod(1, "10.2.0.1"))
+    cluster.collections[PODS].put(backend(1, "10.2.0.1"))
     cluster.queued.clear()
     cluster.collections[PODS].put(moved)
     assert set(cluster.queued) == {"default/s1", "default/s2"}
@@ -119,7 +111,7 @@ def test_the_last_change_of_a_roll_out_does_not_wait_for_another() -> None:
 def test_a_service_is_ready_with_its_last_pod() -> None:
     cluster = Cluster(2)
     assert not cluster.pods.are_ready("default/s1")
-    ready = pod(1, "10.2.0.1")
+    ready = backend(1, "10.2.0.1")
     ready["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
     cluster.collections[PODS].put(ready)
     assert cluster.pods.are_ready("default/s1")
@@ -128,7 +120,7 @@ def test_a_service_is_ready_with_its_last_pod() -> None:
 @pytest.mark.parametrize("part", [{"port": 81}, {"nodePort": 30001}])
 def test_a_service_port_changes_without_scanning_its_pods(part: dict[str, int]) -> None:
     cluster = Cluster(3)
-    changed = service(1)
+    changed = stored_service("s1", selector=selector(1))
     changed["spec"]["ports"] = [{"port": 80, "targetPort": 8080}]
     cluster.collections[SERVICES].put(changed)
     assert set(cluster.queued) == {"default/s1"}
@@ -145,12 +137,12 @@ def test_a_service_port_changes_without_scanning_its_pods(part: dict[str, int]) 
 
 def test_a_changed_pod_costs_the_same_behind_a_service_with_ten_times_as_many() -> None:
     def new_backends(number: int) -> int:
-        pods = [pod(n, f"10.2.{n // 250}.{n % 250 + 1}") for n in range(number)]
+        pods = [backend(n, f"10.2.{n // 250}.{n % 250 + 1}") for n in range(number)]
         seen = SeenPods()
-        first = backends(service(1), pods, seen)
-        pods[3] = pod(3, "10.9.0.1")
-        second = backends(service(1), pods, seen)
-        assert second == backends(service(1), pods)
+        first = backends(stored_service("s1", selector=selector(1)), pods, seen)
+        pods[3] = backend(3, "10.9.0.1")
+        second = backends(stored_service("s1", selector=selector(1)), pods, seen)
+        assert second == backends(stored_service("s1", selector=selector(1)), pods)
         return len({*map(id, second)} - {*map(id, first)})
 
     assert new_backends(200) == new_backends(20) == 1

@@ -25,6 +25,7 @@ from podwire.agents.controllers.shared.core.actions import Delete, Emit, Patch, 
 from podwire.agents.controllers.shared.core.expectations import EXPECTATION_TIMEOUT_S, Expectations
 from podwire.agents.controllers.tainteviction.core import eviction_delay
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, REPLICASETS
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -121,15 +122,12 @@ def test_taints_follow_the_conditions() -> None:
 
 
 def test_ready_pods_of_a_silent_node_are_marked_not_ready() -> None:
-    def pod(name: str, phase: str, ready: str) -> Object:
-        conditions = [{"type": "Ready", "status": ready}, {"type": "Initialized", "status": "True"}]
-        meta = {"name": name, "namespace": "default", "uid": name, "resourceVersion": "5"}
-        return {"metadata": meta, "status": {"phase": phase, "conditions": conditions}}
+    conditions = [{"type": each, "status": "True"} for each in ("Ready", "Initialized")]
 
     pods = [
-        pod("runs", "Running", "True"),
-        pod("starts", "Running", "False"),
-        pod("ended", "Succeeded", "True"),
+        running_pod("runs", status={"conditions": conditions}),
+        running_pod("starts", ready=False),
+        running_pod("ended", phase="Succeeded"),
     ]
     patch, event = pods_not_ready(pods, NOW)
     assert isinstance(patch, Patch)

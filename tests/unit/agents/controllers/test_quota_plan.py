@@ -7,13 +7,9 @@ from typing import Any
 from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds, violation
+from tests.support.builders import pod
 
 NOW = 1_700_000_000.0
-
-
-def pod(cpu: str, memory: str, **more: Any) -> tuple[str, dict[str, Any]]:
-    container = {"name": "c", "resources": {"requests": {"cpu": cpu, "memory": memory}}}
-    return "pods", {"metadata": {"name": "p"}, "spec": {"containers": [container]}, **more}
 
 
 def quota(**hard: str) -> dict[str, Any]:
@@ -33,17 +29,17 @@ def test_pods_count_until_they_terminate_or_their_grace_period_expires() -> None
     late = {"metadata": {"deletionTimestamp": "2023-11-14T22:13:00Z"}}
     early = {"metadata": {"deletionTimestamp": "2023-11-14T22:13:40Z"}}
     pods = [
-        pod("500m", "512Mi"),
-        pod("1500m", "512Mi", **early),
-        pod("1", "1Gi", **late),
-        pod("1", "1Gi", status={"phase": "Succeeded"}),
+        ("pods", pod(cpu="500m", memory="512Mi")),
+        ("pods", pod(cpu="1500m", memory="512Mi") | early),
+        ("pods", pod(cpu="1", memory="1Gi") | late),
+        ("pods", pod(cpu="1", memory="1Gi") | {"status": {"phase": "Succeeded"}}),
     ]
     wanted = quota(pods="9", cpu="4", requests_memory="4Gi")
     assert used(wanted, *pods) == {"pods": "2", "cpu": "2", "requests.memory": "1Gi"}
 
 
 def test_the_largest_init_container_counts_if_it_needs_more_than_the_others_together() -> None:
-    _, obj = pod("1", "1Gi")
+    obj = pod(cpu="1", memory="1Gi")
     sidecar = {
         "name": "s",
         "restartPolicy": "Always",
@@ -59,7 +55,7 @@ def test_the_largest_init_container_counts_if_it_needs_more_than_the_others_toge
 def test_a_status_that_is_right_is_not_written_again() -> None:
     known = quota(pods="1")
     known["status"] = {"hard": {"pods": "1"}, "used": {"pods": "1"}}
-    assert plan_status(known, [pod("1", "1")], NOW).actions == ()
+    assert plan_status(known, [("pods", pod(cpu="1", memory="1"))], NOW).actions == ()
     known["spec"]["hard"] = {"services": "2"}
     (patch,) = plan_status(known, [], NOW).actions
     assert isinstance(patch, Patch)
@@ -81,11 +77,11 @@ def test_only_kinds_that_a_quota_names_are_counted() -> None:
 
 
 def test_pod_level_resources_override_the_containers_and_overhead_is_added() -> None:
-    kind, sandboxed = pod("100m", "64Mi")
+    sandboxed = pod(cpu="100m", memory="64Mi")
     sandboxed["spec"]["resources"] = {"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}
     sandboxed["spec"]["overhead"] = {"cpu": "250m", "memory": "16Mi"}
     limited = quota(cpu="9", memory="1Gi", limits_cpu="9", limits_memory="1Gi")
     expected = {"cpu": "1250m", "memory": "80Mi", "limits.cpu": "2250m", "limits.memory": "0"}
-    assert used(limited, (kind, sandboxed)) == expected
+    assert used(limited, ("pods", sandboxed)) == expected
     # Its containers need not have limits of their own.
-    assert violation(limited, dict.fromkeys(expected, "0"), kind, sandboxed, None, NOW) == ""
+    assert violation(limited, dict.fromkeys(expected, "0"), "pods", sandboxed, None, NOW) == ""

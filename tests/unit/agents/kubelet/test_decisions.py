@@ -29,6 +29,7 @@ from podwire.agents.kubelet.core.status import build_status, pod_phase, qos_clas
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN
 from podwire.agents.kubelet.core.volumes import VolumeError, build_volumes
 from podwire.emulator.kube.client.config import KubeConfig
+from tests.support.builders import stored_service
 
 CONFIG = KubeletConfig(
     node_name="node-0",
@@ -383,19 +384,14 @@ def test_a_finished_pod_stays_finished() -> None:
     assert record.ips == ("10.2.59.9",)
 
 
-def service(name: str, ip: str, *ports: dict[str, Any], namespace: str = "default") -> Any:
-    return {
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"clusterIP": ip, "ports": list(ports)},
-    }
-
-
 def test_service_variables_come_in_both_forms() -> None:
     services = [
-        service("kubernetes", "10.3.0.1", {"name": "https", "port": 443}),
-        service("redis-master", "10.3.0.103", {"port": 6379, "protocol": "TCP"}),
-        service("headless", "None", {"port": 1}),
-        service("other", "10.3.0.9", {"port": 1}, namespace="kube-system"),
+        stored_service("kubernetes", clusterIP="10.3.0.1", ports=[{"name": "https", "port": 443}]),
+        stored_service(
+            "redis-master", clusterIP="10.3.0.103", ports=[{"port": 6379, "protocol": "TCP"}]
+        ),
+        stored_service("headless", clusterIP="None", ports=[{"port": 1}]),
+        stored_service("other", clusterIP="10.3.0.9", ports=[{"port": 1}], namespace="kube-system"),
     ]
     assert service_environment(services, "default") == {
         "KUBERNETES_SERVICE_HOST": "10.3.0.1",

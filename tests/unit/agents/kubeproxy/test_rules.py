@@ -15,6 +15,7 @@ from podwire.agents.kubeproxy.daemon import make_proxier
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
+from tests.support.builders import load_balancer
 from tests.support.net.kubeproxy_node import Namespace, sync_rules
 from tests.support.net.proxy_rules import desired_ruleset, read_slices, restore_text
 
@@ -25,17 +26,21 @@ NODE_2017 = NodeConfig(
 )
 
 
-def service(name: str, cluster_ip: str, *, kind: str = "ClusterIP", port: int = 80,
-            node_port: int = 0, port_name: str = "p80", protocol: str = "TCP",
-            load_balancer: str = "", **spec: Any) -> dict[str, Any]:  # fmt: skip
-    namespace, _, short = name.partition("/")
+def proxied(
+    key: str,
+    cluster_ip: str,
+    *ingress: str,
+    port: int = 80,
+    node_port: int = 0,
+    port_name: str = "p80",
+    protocol: str = "TCP",
+    **spec: Any,
+) -> dict[str, Any]:
+    """Return the Service ``NAMESPACE/NAME``, with one named port."""
+    namespace, _, name = key.partition("/")
     ports = [{"name": port_name, "port": port, "protocol": protocol, "nodePort": node_port}]
-    status = {"loadBalancer": {"ingress": [{"ip": load_balancer}]}} if load_balancer else {}
-    return {
-        "metadata": {"namespace": namespace, "name": short},
-        "spec": {"type": kind, "clusterIP": cluster_ip, "ports": ports, **spec},
-        "status": status,
-    }
+    spec = {"type": "ClusterIP", "clusterIP": cluster_ip, "ports": ports} | spec
+    return load_balancer(*ingress, name=name, namespace=namespace, **spec)
 
 
 def endpoint_slice(name: str, *endpoints: dict[str, Any] | str, port: int = 80,
@@ -74,18 +79,32 @@ def by_chain(text: str) -> dict[str, list[str]]:
 
 
 SIX_SERVICES = [
-    service("ns1/svc1", "172.30.0.41"),
-    service("ns2/svc2", "172.30.0.42", kind="LoadBalancer", node_port=3001,
-            load_balancer="1.2.3.4", externalIPs=["192.168.99.22"],
-            externalTrafficPolicy="Local", healthCheckNodePort=30000),
-    service("ns3/svc3", "172.30.0.43", kind="NodePort", node_port=3003),
-    service("ns4/svc4", "172.30.0.44", kind="NodePort", externalIPs=["192.168.99.33"]),
-    service("ns5/svc5", "172.30.0.45", kind="LoadBalancer", node_port=3002,
-            load_balancer="5.6.7.8", healthCheckNodePort=30000, sessionAffinity="ClientIP",
-            loadBalancerSourceRanges=[" 203.0.113.0/25"],
-            sessionAffinityConfig={"clientIP": {"timeoutSeconds": 10800}}),
-    service("ns6/svc6", "172.30.0.46"),
-]  # fmt: skip
+    proxied("ns1/svc1", "172.30.0.41"),
+    proxied(
+        "ns2/svc2",
+        "172.30.0.42",
+        "1.2.3.4",
+        type="LoadBalancer",
+        node_port=3001,
+        externalIPs=["192.168.99.22"],
+        externalTrafficPolicy="Local",
+        healthCheckNodePort=30000,
+    ),
+    proxied("ns3/svc3", "172.30.0.43", type="NodePort", node_port=3003),
+    proxied("ns4/svc4", "172.30.0.44", type="NodePort", externalIPs=["192.168.99.33"]),
+    proxied(
+        "ns5/svc5",
+        "172.30.0.45",
+        "5.6.7.8",
+        type="LoadBalancer",
+        node_port=3002,
+        healthCheckNodePort=30000,
+        sessionAffinity="ClientIP",
+        loadBalancerSourceRanges=[" 203.0.113.0/25"],
+        sessionAffinityConfig={"clientIP": {"timeoutSeconds": 10800}},
+    ),
+    proxied("ns6/svc6", "172.30.0.46"),
+]
 SIX_SLICES = [
     endpoint_slice("ns1/svc1", "10.180.0.1"),
     endpoint_slice("ns2/svc2", "10.180.0.2"),
@@ -148,8 +167,8 @@ def test_the_order_of_input_does_not_matter() -> None:
 
 def test_probabilities_divide_equally_in_both_profiles() -> None:
     slices = [endpoint_slice("a/b", *(f"10.0.0.{i}" for i in range(1, 6)))]
-    modern = restore_text(rules([service("a/b", "172.30.0.1")], slices))
-    old = restore_text(rules([service("a/b", "172.30.0.1")], slices, NODE_2017))
+    modern = restore_text(rules([proxied("a/b", "172.30.0.1")], slices))
+    old = restore_text(rules([proxied("a/b", "172.30.0.1")], slices, NODE_2017))
 
     def chances(text: str) -> list[str]:
         return [
@@ -164,20 +183,26 @@ def test_probabilities_divide_equally_in_both_profiles() -> None:
 
 def test_endpoints_are_ordered_as_text() -> None:
     slices = [endpoint_slice("a/b", "10.0.0.9", "10.0.0.10")]
-    text = restore_text(rules([service("a/b", "172.30.0.1")], slices))
+    text = restore_text(rules([proxied("a/b", "172.30.0.1")], slices))
     assert text.index("a/b:p80 -> 10.0.0.10:80") < text.index("a/b:p80 -> 10.0.0.9:80")
 
 
 def test_unnamed_port_has_a_colon_only_in_2017() -> None:
-    unnamed = [service("a/b", "172.30.0.1", port_name="")]
+    unnamed = [proxied("a/b", "172.30.0.1", port_name="")]
     slices = [endpoint_slice("a/b", "10.0.0.9", port_name="")]
     assert '"a/b cluster IP"' in restore_text(rules(unnamed, slices))
     assert '"a/b: cluster IP"' in restore_text(rules(unnamed, slices, NODE_2017))
 
 
 def test_service_without_endpoints_is_rejected_on_every_address() -> None:
-    entry = service("a/b", "172.30.0.1", kind="LoadBalancer", node_port=30001,
-                    load_balancer="1.2.3.4", externalIPs=["192.168.99.1"])  # fmt: skip
+    entry = proxied(
+        "a/b",
+        "172.30.0.1",
+        "1.2.3.4",
+        type="LoadBalancer",
+        node_port=30001,
+        externalIPs=["192.168.99.1"],
+    )
     made = rules([entry], [])
     chains = by_chain(restore_text(made))
     assert len(chains["*filter KUBE-SERVICES"]) == 1
@@ -191,7 +216,7 @@ def test_service_without_endpoints_is_rejected_on_every_address() -> None:
 
 
 def test_internal_local_policy_uses_only_this_nodes_endpoints() -> None:
-    entry = service("a/b", "172.30.0.1", internalTrafficPolicy="Local")
+    entry = proxied("a/b", "172.30.0.1", internalTrafficPolicy="Local")
     here = {"addresses": ["10.0.0.5"], "nodeName": "node-a"}
     text = restore_text(rules([entry], [endpoint_slice("a/b", "10.0.0.4", here)]))
     assert "KUBE-SVL-" in text
@@ -206,9 +231,9 @@ def test_terminating_endpoints_serve_only_when_none_is_ready() -> None:
         "addresses": ["10.0.0.7"],
         "conditions": {"ready": False, "serving": True, "terminating": True},
     }
-    both = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", "10.0.0.4", leaving)])
+    both = rules([proxied("a/b", "172.30.0.1")], [endpoint_slice("a/b", "10.0.0.4", leaving)])
     assert "10.0.0.7" not in restore_text(both)
-    alone = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", leaving)])
+    alone = rules([proxied("a/b", "172.30.0.1")], [endpoint_slice("a/b", leaving)])
     assert "--to-destination 10.0.0.7:80" in restore_text(alone)
     assert "has no endpoints" not in restore_text(alone)
 
@@ -217,7 +242,7 @@ def test_zone_hints_count_only_when_every_endpoint_has_one() -> None:
     node = NodeConfig("node-a", "192.168.0.2", Prefix.parse("10.0.0.0/8"), zone="z1")
     one = {"addresses": ["10.0.0.1"], "hints": {"forZones": [{"name": "z1"}]}}
     two = {"addresses": ["10.0.0.2"], "hints": {"forZones": [{"name": "z2"}]}}
-    entry = [service("a/b", "172.30.0.1")]
+    entry = [proxied("a/b", "172.30.0.1")]
     near = restore_text(rules(entry, [endpoint_slice("a/b", one, two)], node))
     assert "10.0.0.1:80" in near
     assert "10.0.0.2:80" not in near
@@ -226,21 +251,21 @@ def test_zone_hints_count_only_when_every_endpoint_has_one() -> None:
 
 
 def test_headless_external_name_and_foreign_services_are_left_alone() -> None:
-    foreign = service("a/d", "172.30.0.4")
+    foreign = proxied("a/d", "172.30.0.4")
     foreign["metadata"]["labels"] = {"service.kubernetes.io/service-proxy-name": "other"}
-    entries = [service("a/b", "None"), service("a/c", "", kind="ExternalName"), foreign]
+    entries = [proxied("a/b", "None"), proxied("a/c", "", type="ExternalName"), foreign]
     assert [port for entry in entries for port in read_service(entry)] == []
 
 
 def test_the_ipv4_cluster_ip_is_used_even_if_it_is_not_the_primary_one() -> None:
-    dual = service("a/b", "fd00::a")
+    dual = proxied("a/b", "fd00::a")
     dual["spec"]["clusterIPs"] = ["fd00::a", "172.30.0.4"]
     assert [port.cluster_ip for port in read_service(dual)] == ["172.30.0.4"]
 
 
 def test_large_clusters_leave_endpoint_comments_out() -> None:
     many = [f"10.1.{i // 250}.{i % 250 + 1}" for i in range(1001)]
-    text = restore_text(rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", *many)]))
+    text = restore_text(rules([proxied("a/b", "172.30.0.1")], [endpoint_slice("a/b", *many)]))
     assert "a/b:p80 -> " not in text
     assert '"a/b:p80 cluster IP"' in text
 
@@ -265,7 +290,7 @@ def test_missing_jumps_are_put_first_and_present_ones_left() -> None:
 
 
 def test_seed_service_in_the_2017_profile() -> None:
-    entry = service("default/frontend", "10.3.0.252", port_name="")
+    entry = proxied("default/frontend", "10.3.0.252", port_name="")
     slices = [endpoint_slice("default/frontend", "10.2.59.13", port_name="")]
     chains = by_chain(restore_text(rules([entry], slices, NODE_2017)))
     text = '-m comment --comment "default/frontend: cluster IP" -m tcp -p tcp -d 10.3.0.252/32'
@@ -282,8 +307,15 @@ def test_seed_service_in_the_2017_profile() -> None:
 
 
 def test_stale_udp_entries_are_those_that_lead_to_no_serving_endpoint() -> None:
-    entry = service("a/dns", "172.30.0.10", port=53, port_name="dns", protocol="UDP",
-                    kind="NodePort", node_port=30053)  # fmt: skip
+    entry = proxied(
+        "a/dns",
+        "172.30.0.10",
+        type="NodePort",
+        port=53,
+        port_name="dns",
+        protocol="UDP",
+        node_port=30053,
+    )
     slices = [endpoint_slice("a/dns", "10.0.0.2", port=53, port_name="dns", protocol="UDP")]
     (port,) = read_service(entry)
     known = UdpServices([(port, read_slices(slices, "node-a")[port.key])])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from podwire.agents.scheduler.core.preemption import NEVER, NO_VICTIMS, NOT_HELP
 from podwire.agents.scheduler.core.resources import nonzero_requests, pod_requests
 from podwire.agents.scheduler.core.scores import best_node
 from podwire.emulator.kube.client.placement import matches_term, tolerates
+from tests.support.builders import stored_pod
 
 Object = dict[str, Any]
 
@@ -26,10 +28,7 @@ def node(name: str = "n", spec: Object | None = None, **labels: str) -> NodeInfo
     return info
 
 
-def pod(uid: str = "u", cpu: str = "100m", **spec: Any) -> Object:
-    containers = [{"resources": {"requests": {"cpu": cpu}}}]
-    meta = {"name": uid, "namespace": "default", "uid": uid}
-    return {"metadata": meta, "spec": {"containers": containers, **spec}}
+small_pod = partial(stored_pod, cpu="100m", labels={})
 
 
 TAINT = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
@@ -57,21 +56,21 @@ TAINT = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
     ],
 )
 def test_each_filter_gives_its_reason(spec: Object, pod_spec: Object, reasons: list[str]) -> None:
-    assert reasons_not_to_fit(pod_info(pod(**pod_spec)), node(spec=spec)) == reasons
+    assert reasons_not_to_fit(pod_info(small_pod(**pod_spec)), node(spec=spec)) == reasons
 
 
 def test_taken_ports_and_too_many_pods() -> None:
     info = node()
-    with_port = pod("a")
+    with_port = small_pod("a")
     with_port["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80}]
     info.add(pod_info(with_port))
-    other = pod("b")
+    other = small_pod("b")
     other["spec"]["containers"][0]["ports"] = [{"containerPort": 1, "hostPort": 80}]
     assert reasons_not_to_fit(pod_info(other), info) == [
         "node(s) didn't have free ports for the requested pod ports"
     ]
-    info.add(pod_info(pod("c")))
-    assert reasons_not_to_fit(pod_info(pod("d", cpu="1")), info) == [
+    info.add(pod_info(small_pod("c")))
+    assert reasons_not_to_fit(pod_info(stored_pod("d", cpu="1")), info) == [
         "Too many pods",
         "Insufficient cpu",
     ]
@@ -88,7 +87,7 @@ def test_taken_ports_and_too_many_pods() -> None:
 )
 def test_a_host_port_is_taken_per_address(held: str, asked: str, free: bool) -> None:
     def with_port(name: str, ip: str) -> Object:
-        made = pod(name)
+        made = small_pod(name)
         port = {"containerPort": 80, "hostPort": 80, "hostIP": ip}
         made["spec"]["containers"][0]["ports"] = [port]
         return made
@@ -134,23 +133,23 @@ def test_a_preferred_node_wins_over_an_emptier_one() -> None:
         }
     }
     fast, empty = node("fast", disk="ssd"), node("empty")
-    fast.add(pod_info(pod("a")))
-    chosen = best_node(pod_info(pod("b", affinity=affinity)), [empty, fast], random.Random(1))
+    fast.add(pod_info(small_pod("a")))
+    chosen = best_node(pod_info(small_pod("b", affinity=affinity)), [empty, fast], random.Random(1))
     assert chosen.name == "fast"
 
 
 def test_a_node_whose_taint_prefers_others_comes_last() -> None:
     taint = {"key": "k", "value": "v", "effect": "PreferNoSchedule"}
     busy, avoided = node("busy"), node("avoided", {"taints": [taint]})
-    busy.add(pod_info(pod("a")))
-    assert best_node(pod_info(pod("b")), [avoided, busy], random.Random(1)).name == "busy"
-    told = pod_info(pod("b", tolerations=[{"key": "k", "operator": "Exists"}]))
+    busy.add(pod_info(small_pod("a")))
+    assert best_node(pod_info(small_pod("b")), [avoided, busy], random.Random(1)).name == "busy"
+    told = pod_info(small_pod("b", tolerations=[{"key": "k", "operator": "Exists"}]))
     assert best_node(told, [avoided, busy], random.Random(1)).name == "avoided"
 
 
 def test_owner_spreading_outranks_free_capacity_and_ties_are_random() -> None:
     def owned(uid: str, owner: str, cpu: str) -> Object:
-        made = pod(uid, cpu)
+        made = stored_pod(uid, cpu=cpu)
         made["metadata"]["ownerReferences"] = [{"uid": owner, "controller": True}]
         return made
 
@@ -225,7 +224,7 @@ def place(cluster: ClusterState, count: int, **spec: Any) -> list[str]:
     """Schedule pods labelled ``app=web`` one by one; return their nodes or the errors."""
     results: list[str] = []
     for number in range(count):
-        new = pod(f"web{len(cluster.nodes())}{number}{len(results)}{id(spec)}", **spec)
+        new = small_pod(f"web{len(cluster.nodes())}{number}{len(results)}{id(spec)}", **spec)
         new["metadata"]["labels"] = {"app": "web"}
         info = pod_info(new)
         decision = schedule(info, cluster, random.Random(1))
@@ -284,7 +283,7 @@ def test_the_only_node_that_fits_is_found_among_many() -> None:
         assert info.node is not None
         cluster.set_node(info.node)
     for seed in range(5):
-        assert schedule(pod_info(pod()), cluster, random.Random(seed)).node == "n123"
+        assert schedule(pod_info(small_pod()), cluster, random.Random(seed)).node == "n123"
 
 
 def test_pod_level_resources_override_the_containers_for_the_resources_they_name() -> None:

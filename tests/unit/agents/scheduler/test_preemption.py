@@ -11,15 +11,14 @@ from hypothesis import strategies as st
 from podwire.agents.scheduler.core.algorithm import Decision, schedule
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
 from podwire.agents.scheduler.core.preemption import read_budgets
+from tests.support.builders import stored_pod
 
 Object = dict[str, Any]
 
 
-def pod(name: str, priority: int, milli: int = 1000, created: int = 0, **spec: Any) -> Object:
-    meta = {"name": name, "namespace": "default", "uid": name, "labels": {"app": name[0]}}
-    meta["creationTimestamp"] = f"2026-01-01T00:00:{created:02}Z"
-    containers = [{"resources": {"requests": {"cpu": f"{milli}m"}}}]
-    return {"metadata": meta, "spec": {"containers": containers, "priority": priority, **spec}}
+def ranked(name: str, priority: int, milli: int = 1000, created: int = 0, **spec: Any) -> Object:
+    metadata = {"creationTimestamp": f"2026-01-01T00:00:{created:02}Z"}
+    return stored_pod(name, cpu=f"{milli}m", priority=priority, metadata=metadata, **spec)
 
 
 def cluster(placed: dict[str, list[Object]], cpu: int = 2) -> ClusterState:
@@ -51,60 +50,64 @@ def budget(app: str, allowed: int) -> Object:
 
 
 def test_the_fewest_and_least_important_pods_are_preempted() -> None:
-    state = cluster({"n1": [pod("a", 5), pod("b", 1)], "n2": [pod("c", 3), pod("d", 4)]})
-    decision = decide(state, pod("x", 9))
+    state = cluster(
+        {"n1": [ranked("a", 5), ranked("b", 1)], "n2": [ranked("c", 3), ranked("d", 4)]}
+    )
+    decision = decide(state, ranked("x", 9))
     assert victims(decision) == ("n1", ["b"])
     assert decision.message == "0/2 nodes are available: 2 Insufficient cpu."
-    assert victims(decide(state, pod("x", 9, 2000))) == ("n2", ["d", "c"])
+    assert victims(decide(state, ranked("x", 9, 2000))) == ("n2", ["d", "c"])
     # Of equal ones the youngest.
-    state = cluster({"n1": [pod("a", 1, created=1), pod("b", 1, created=2)]})
-    assert victims(decide(state, pod("x", 9))) == ("n1", ["b"])
+    state = cluster({"n1": [ranked("a", 1, created=1), ranked("b", 1, created=2)]})
+    assert victims(decide(state, ranked("x", 9))) == ("n1", ["b"])
 
 
 def test_budgets_are_respected_when_there_is_an_alternative() -> None:
-    state = cluster({"n1": [pod("a", 1), pod("b", 2)], "n2": [pod("c", 5), pod("d", 5)]})
-    assert victims(decide(state, pod("x", 9), budget("a", 1))) == ("n1", ["a"])
-    assert victims(decide(state, pod("x", 9), budget("a", 0))) == ("n1", ["b"])
+    state = cluster(
+        {"n1": [ranked("a", 1), ranked("b", 2)], "n2": [ranked("c", 5), ranked("d", 5)]}
+    )
+    assert victims(decide(state, ranked("x", 9), budget("a", 1))) == ("n1", ["a"])
+    assert victims(decide(state, ranked("x", 9), budget("a", 0))) == ("n1", ["b"])
     both = (budget("a", 0), budget("b", 0))
-    assert victims(decide(state, pod("x", 9), *both))[0] == "n2"
+    assert victims(decide(state, ranked("x", 9), *both))[0] == "n2"
 
 
 def test_reasons_why_no_pod_is_preempted() -> None:
-    state = cluster({"n1": [pod("a", 5, 2000)], "n2": []})
+    state = cluster({"n1": [ranked("a", 5, 2000)], "n2": []})
     full = "0/2 nodes are available: 2 Insufficient cpu. preemption: "
     none = "No preemption victims found for incoming pod."
-    assert decide(state, pod("x", 9, 3000)).message == (
+    assert decide(state, ranked("x", 9, 3000)).message == (
         f"{full}0/2 nodes are available: 1 Insufficient cpu, 1 {none}"
     )
-    state = cluster({"n1": [pod("a", 5, 2000)]})
-    assert decide(state, pod("x", 5)).message.endswith(f"available: 1 {none}")
-    never = decide(state, pod("x", 9, preemptionPolicy="Never"))
+    state = cluster({"n1": [ranked("a", 5, 2000)]})
+    assert decide(state, ranked("x", 5)).message.endswith(f"available: 1 {none}")
+    never = decide(state, ranked("x", 9, preemptionPolicy="Never"))
     assert never.message.endswith("preemption: not eligible due to preemptionPolicy=Never.")
-    elsewhere = decide(state, pod("x", 9, nodeSelector={"a": "b"}))
+    elsewhere = decide(state, ranked("x", 9, nodeSelector={"a": "b"}))
     assert elsewhere.message.endswith("1 Preemption is not helpful for scheduling.")
 
 
 def test_freed_capacity_is_reserved_for_the_preempting_pod() -> None:
-    state = cluster({"n1": [pod("a", 1, 2000)]})
-    important = pod_info(pod("x", 9))
+    state = cluster({"n1": [ranked("a", 1, 2000)]})
+    important = pod_info(ranked("x", 9))
     assert state.nominate(important, "n1", ["a"]) == []
-    waiting = decide(state, pod("x", 9))
+    waiting = decide(state, ranked("x", 9))
     assert waiting.message.endswith("not eligible due to a terminating pod on the nominated node.")
     state.remove_pod("a")
-    assert decide(state, pod("y", 1, 2000)).node == ""
-    assert decide(state, pod("y", 1, 1000)).node == "n1"
-    assert decide(state, pod("z", 10, 2000)).node == "n1"
-    assert state.nominate(pod_info(pod("z", 10, 2000)), "n1", []) == ["x"]
-    state.assume(pod_info(pod("z", 10, 2000)), "n1")
+    assert decide(state, ranked("y", 1, 2000)).node == ""
+    assert decide(state, ranked("y", 1, 1000)).node == "n1"
+    assert decide(state, ranked("z", 10, 2000)).node == "n1"
+    assert state.nominate(pod_info(ranked("z", 10, 2000)), "n1", []) == ["x"]
+    state.assume(pod_info(ranked("z", 10, 2000)), "n1")
     state.remove_pod("z")
-    assert decide(state, pod("y", 1, 2000)).node == "n1"
+    assert decide(state, ranked("y", 1, 2000)).node == "n1"
 
 
 def test_anti_affinity_causes_preemption() -> None:
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "b"}}}
     rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
-    state = cluster({"n1": [pod("a", 1, 100), pod("b", 1, 100)]})
-    assert victims(decide(state, pod("x", 9, 100, affinity=rule))) == ("n1", ["b"])
+    state = cluster({"n1": [ranked("a", 1, 100), ranked("b", 1, 100)]})
+    assert victims(decide(state, ranked("x", 9, 100, affinity=rule))) == ("n1", ["b"])
 
 
 PODS = st.lists(st.tuples(st.integers(0, 3), st.integers(1, 4)), max_size=5)
@@ -116,12 +119,12 @@ def test_the_victims_are_sufficient_and_minimal(
 ) -> None:
     placed = {
         f"n{number}": [
-            pod(f"{number}-{place}", each, 500 * much) for place, (each, much) in enumerate(pods)
+            ranked(f"{number}-{place}", each, 500 * much) for place, (each, much) in enumerate(pods)
         ]
         for number, pods in enumerate(nodes)
     }
     state = cluster(placed, cpu=4)
-    incoming = pod("x", priority, 1000 * size)
+    incoming = ranked("x", priority, 1000 * size)
     decision = decide(state, incoming)
     if decision.preemption is None:
         return

@@ -9,18 +9,11 @@ import pytest
 
 from podwire.agents.scheduler.core.algorithm import schedule
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
+from tests.support.builders import stored_pod
 
 Object = dict[str, Any]
 ZONES = {"n1": "east", "n2": "east", "n3": "west"}
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
-
-
-def pod(name: str, owner: str = "", **spec: Any) -> Object:
-    meta: Object = {"name": name, "namespace": "default", "uid": name}
-    meta["labels"] = {"app": name.partition("-")[0]}
-    if owner:
-        meta["ownerReferences"] = [{"uid": owner, "controller": True}]
-    return {"metadata": meta, "spec": {"containers": [{}], **spec}}
 
 
 def cluster(**placed: list[Object]) -> ClusterState:
@@ -47,18 +40,21 @@ def wish(kind: str, app: str, key: str = HOST) -> Object:
 
 
 def test_pods_follow_preferred_affinity_and_anti_affinity() -> None:
-    state = cluster(n3=[pod("cache")], n2=[pod("noise")])
-    assert chosen(state, pod("web", affinity=wish("podAffinity", "cache"))) == {"n3"}
-    assert chosen(state, pod("web", affinity=wish("podAntiAffinity", "noise"))) == {"n1", "n3"}
-    near = pod("web", affinity=wish("podAffinity", "noise", ZONE))
+    state = cluster(n3=[stored_pod("cache")], n2=[stored_pod("noise")])
+    assert chosen(state, stored_pod("web", affinity=wish("podAffinity", "cache"))) == {"n3"}
+    assert chosen(state, stored_pod("web", affinity=wish("podAntiAffinity", "noise"))) == {
+        "n1",
+        "n3",
+    }
+    near = stored_pod("web", affinity=wish("podAffinity", "noise", ZONE))
     assert chosen(state, near) == {"n1", "n2"}
 
 
 def test_preferences_of_existing_pods_count_too() -> None:
-    shy = pod("shy", affinity=wish("podAntiAffinity", "web", ZONE))
-    assert chosen(cluster(n1=[shy]), pod("web")) == {"n3"}
-    friendly = pod("friendly", affinity=wish("podAffinity", "web"))
-    assert chosen(cluster(n1=[friendly]), pod("web")) == {"n1"}
+    shy = stored_pod("shy", affinity=wish("podAntiAffinity", "web", ZONE))
+    assert chosen(cluster(n1=[shy]), stored_pod("web")) == {"n3"}
+    friendly = stored_pod("friendly", affinity=wish("podAffinity", "web"))
+    assert chosen(cluster(n1=[friendly]), stored_pod("web")) == {"n1"}
 
 
 @pytest.mark.parametrize(("key", "nodes"), [(HOST, {"n2"}), (ZONE, {"n3"})])
@@ -69,13 +65,19 @@ def test_schedule_anyway_spreads_as_well_as_it_goes(key: str, nodes: set[str]) -
         "whenUnsatisfiable": "ScheduleAnyway",
         "labelSelector": {"matchLabels": {"app": "web"}},
     }
-    state = cluster(n1=[pod("web-1")], n3=[pod("web-2"), pod("x")] if key == HOST else [])
-    assert chosen(state, pod("web-3", topologySpreadConstraints=[constraint])) == nodes
+    state = cluster(
+        n1=[stored_pod("web-1", app="web")],
+        n3=[stored_pod("web-2", app="web"), stored_pod("x")] if key == HOST else [],
+    )
+    assert (
+        chosen(state, stored_pod("web-3", app="web", topologySpreadConstraints=[constraint]))
+        == nodes
+    )
 
 
 def test_pods_of_one_controller_are_spread_over_zones_by_default() -> None:
-    state = cluster(n1=[pod("web-1", "owner")])
-    assert chosen(state, pod("web-2", "owner")) == {"n3"}
+    state = cluster(n1=[stored_pod("web-1", app="web", owner="owner")])
+    assert chosen(state, stored_pod("web-2", app="web", owner="owner")) == {"n3"}
 
 
 def test_a_new_revision_is_spread_separately() -> None:
@@ -85,13 +87,16 @@ def test_a_new_revision_is_spread_separately() -> None:
         "labelSelector": {"matchLabels": {"app": "web"}},
         "matchLabelKeys": ["revision"],
     }
-    old, new = pod("web-1"), pod("web-2", topologySpreadConstraints=[constraint])
+    old, new = (
+        stored_pod("web-1", app="web"),
+        stored_pod("web-2", app="web", topologySpreadConstraints=[constraint]),
+    )
     old["metadata"]["labels"]["revision"], new["metadata"]["labels"]["revision"] = "1", "2"
-    state = cluster(n1=[old], n2=[pod("a")], n3=[pod("b")])
+    state = cluster(n1=[old], n2=[stored_pod("a")], n3=[stored_pod("b")])
     first = pod_info(new)
     assert chosen(state, new) == {*ZONES}
     state.confirm(first, "n2")
-    again = pod("web-3", topologySpreadConstraints=[constraint])
+    again = stored_pod("web-3", app="web", topologySpreadConstraints=[constraint])
     again["metadata"]["labels"]["revision"] = "2"
     assert "n2" not in chosen(state, again)
 
@@ -103,6 +108,6 @@ def test_too_few_domains_count_as_an_empty_one() -> None:
         "topologyKey": ZONE,
         "labelSelector": {"matchLabels": {"app": "web"}},
     }
-    state = cluster(n1=[pod("web-1")], n3=[pod("web-2")])
-    refused = pod_info(pod("web-3", topologySpreadConstraints=[constraint]))
+    state = cluster(n1=[stored_pod("web-1", app="web")], n3=[stored_pod("web-2", app="web")])
+    refused = pod_info(stored_pod("web-3", app="web", topologySpreadConstraints=[constraint]))
     assert "topology spread constraints" in schedule(refused, state, random.Random(1)).message

@@ -9,30 +9,23 @@ import pytest
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_update
 from podwire.emulator.kube.apimachinery.status import StatusError
+from tests.support.builders import running_pod
 
-DEBUGGER = {"name": "d", "image": "busybox", "targetContainerName": "web"}
-
-
-def pod(*ephemeral: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    obj: dict[str, Any] = {
-        "metadata": {"name": "a", "namespace": "default", "uid": "u", "resourceVersion": "7"},
-        "spec": {"containers": [{"name": "web", "image": "nginx"}], **spec},
-        "status": {"phase": "Running"},
-    }
-    if ephemeral:
-        obj["spec"]["ephemeralContainers"] = [dict(each) for each in ephemeral]
-    return obj
+DEBUGGER = {"name": "d", "image": "busybox", "targetContainerName": "main"}
 
 
 def add(*ephemeral: dict[str, Any], to: dict[str, Any] | None = None, **spec: Any) -> Any:
     return prepare_update(
-        KIND, pod(*ephemeral, **spec), to or pod(), subresource="ephemeralcontainers"
+        KIND,
+        running_pod("a", ephemeralContainers=[dict(each) for each in ephemeral], **spec),
+        to or running_pod("a"),
+        subresource="ephemeralcontainers",
     )
 
 
 def test_only_ephemeral_containers_change() -> None:
     out = add(DEBUGGER, containers=[{"name": "other", "image": "x"}])
-    assert [each["name"] for each in out["spec"]["containers"]] == ["web"]
+    assert [each["name"] for each in out["spec"]["containers"]] == ["main"]
     (added,) = out["spec"]["ephemeralContainers"]
     assert added["terminationMessagePath"] == "/dev/termination-log"
     assert added["imagePullPolicy"] == "Always"
@@ -43,7 +36,10 @@ def test_only_ephemeral_containers_change() -> None:
 @pytest.mark.parametrize(
     ("container", "text"),
     [
-        ({"name": "web", "image": "x"}, 'spec.ephemeralContainers[0].name: Duplicate value: "web"'),
+        (
+            {"name": "main", "image": "x"},
+            'spec.ephemeralContainers[0].name: Duplicate value: "main"',
+        ),
         ({"name": "d"}, "spec.ephemeralContainers[0].image: Required value"),
         (
             {**DEBUGGER, "targetContainerName": "no"},

@@ -18,6 +18,7 @@ from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.apimachinery.quantity import canonical, parse
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 from podwire.emulator.kube.apimachinery.status import StatusError
+from tests.support.builders import pod, service
 
 REGISTRY = Registry(load_kinds())
 NOW = 1_000_000.0
@@ -42,20 +43,11 @@ def refused(resource: ResourceType, obj: dict[str, Any]) -> str:
     return caught.value.message
 
 
-def pod(**spec: Any) -> dict[str, Any]:
-    spec = {"containers": [{"name": "c", "image": "i"}], **spec}
-    return {"metadata": {"name": "p"}, "spec": spec}
-
-
 def deployment(**spec: Any) -> dict[str, Any]:
     labels = {"app": "w"}
     template = {"metadata": {"labels": labels}, "spec": pod()["spec"]}
     base = {"selector": {"matchLabels": labels}, "template": template}
     return {"metadata": {"name": "d"}, "spec": {**base, **spec}}
-
-
-def service(**spec: Any) -> dict[str, Any]:
-    return {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}], **spec}}
 
 
 def test_names_are_generated_and_identity_is_the_servers() -> None:
@@ -125,7 +117,7 @@ def test_pods_and_deployments_get_their_defaults() -> None:
     ],
 )  # fmt: skip
 def test_bad_pods(obj: dict[str, Any], words: str) -> None:
-    assert f'Pod "p" is invalid: {words}' in refused(PODS, obj)
+    assert f'Pod "web" is invalid: {words}' in refused(PODS, obj)
 
 
 @pytest.mark.parametrize(

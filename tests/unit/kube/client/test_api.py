@@ -28,21 +28,13 @@ from podwire.emulator.kube.client import (
 from podwire.emulator.kube.client.reflector import Reflector
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, EVENTS, NODES, PODS, SERVICES
 from tests.support.apiserver.kube_fakes import FakeApi
+from tests.support.builders import pod
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 QUICK = BackoffPolicy(initial_s=0.001, max_s=0.01)
-
-
-def pod(name: str, namespace: str = "default", **labels: str) -> dict[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "namespace": namespace, "labels": labels},
-        "spec": {},
-    }
 
 
 async def watch_to_the_end(client: RestClient, *, resource_version: str) -> None:
@@ -72,18 +64,18 @@ def test_paths_of_core_group_cluster_wide_and_sub_resources() -> None:
 
 
 async def test_an_object_is_created_read_changed_and_deleted(client: RestClient) -> None:
-    made = await client.create(PODS, pod("a"))
+    made = await client.create(PODS, pod("a", namespace="default"))
     assert made["metadata"]["uid"]
     made["spec"]["x"] = 1
     changed = await client.update(PODS, made)
-    assert (await client.get(PODS, "default", "a"))["spec"] == {"x": 1}
+    assert (await client.get(PODS, "default", "a"))["spec"]["x"] == 1
     with pytest.raises(ApiError) as conflict:
         await client.update(PODS, made)
     assert conflict.value.is_conflict
     changed["status"] = {"phase": "Running"}
     await client.update(PODS, changed, subresource="status")
     patched = await client.patch(PODS, "default", "a", {"metadata": {"labels": {"k": "v"}}})
-    assert patched["metadata"]["labels"] == {"k": "v"}
+    assert patched["metadata"]["labels"] == {"app": "a", "k": "v"}
     assert patched["status"] == {"phase": "Running"}
     await client.delete(PODS, "default", "a")
     with pytest.raises(ApiError) as gone:
@@ -94,7 +86,7 @@ async def test_an_object_is_created_read_changed_and_deleted(client: RestClient)
 
 async def test_a_long_list_is_read_in_pages(api: FakeApi, client: RestClient) -> None:
     for number in range(7):
-        api.put(PODS, pod(f"p{number}"))
+        api.put(PODS, pod(f"p{number}", namespace="default"))
     listed = await client.list(PODS, page=3)
     assert [item["metadata"]["name"] for item in listed.items] == [f"p{n}" for n in range(7)]
     assert all(item["kind"] == "Pod" for item in listed.items)
@@ -103,7 +95,7 @@ async def test_a_long_list_is_read_in_pages(api: FakeApi, client: RestClient) ->
 
 async def test_a_request_is_retried_after_retry_after(api: FakeApi, client: RestClient) -> None:
     api.fail_next(429, "TooManyRequests", retry_after_s=0)
-    assert (await client.create(PODS, pod("a")))["metadata"]["uid"]
+    assert (await client.create(PODS, pod("a", namespace="default")))["metadata"]["uid"]
     assert [method for method, _ in api.requests] == ["POST", "POST"]
 
 
@@ -112,7 +104,7 @@ async def test_a_failed_write_without_retry_after_is_not_sent_twice(
 ) -> None:
     api.fail_next(500, "InternalError")
     with pytest.raises(ApiError) as failed:
-        await client.create(PODS, pod("a"))
+        await client.create(PODS, pod("a", namespace="default"))
     assert (failed.value.status, failed.value.message) == (500, "made to fail")
     assert len(api.requests) == 1
 
@@ -127,7 +119,7 @@ async def test_an_unreachable_server_is_reported_with_its_address() -> None:
 async def test_informer_follows_changes_and_keeps_handlers_in_order(
     api: FakeApi, client: RestClient
 ) -> None:
-    api.put(PODS, pod("old"))
+    api.put(PODS, pod("old", namespace="default"))
     seen: list[tuple[str, str]] = []
 
     def note(event: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
@@ -141,8 +133,8 @@ async def test_informer_follows_changes_and_keeps_handlers_in_order(
     async with asyncio.TaskGroup() as group:
         task = group.create_task(informer.run())
         await informer.synced.wait()
-        api.put(PODS, pod("new", app="web"))
-        api.put(PODS, pod("new", app="db"))
+        api.put(PODS, pod("new", namespace="default", app="web"))
+        api.put(PODS, pod("new", namespace="default", app="db"))
         api.remove(PODS, "default", "old")
         await until(lambda: len(seen) == 4)
         assert seen == [
@@ -167,7 +159,7 @@ async def test_a_cut_watch_resumes_where_it_was_without_listing(
         task = group.create_task(informer.run())
         await informer.synced.wait()
         for number in range(5):
-            api.put(PODS, pod(f"p{number}"))
+            api.put(PODS, pod(f"p{number}", namespace="default"))
             api.cut_watches()
             await until(lambda n=number: len(informer.lister) == n + 1)  # type: ignore[misc]
         assert informer.reflector.relists == 1
@@ -185,7 +177,7 @@ async def test_a_watch_resumes_from_a_bookmark(api: FakeApi, client: RestClient)
         task = group.create_task(informer.run())
         await informer.synced.wait()
         # Nothing this watch asked for, but what it has read so far moves on.
-        api.put(PODS, pod("elsewhere"))
+        api.put(PODS, pod("elsewhere", namespace="default"))
         newest = api.objects(PODS)[-1]["metadata"]["resourceVersion"]
         await until(lambda: informer.reflector.resource_version == newest)
         assert informer.lister.list("default") == []
@@ -249,8 +241,8 @@ async def test_an_outage_and_its_recovery_are_each_logged_once(
 async def test_a_compacted_watch_lists_again_and_reports_what_was_missed(
     api: FakeApi, client: RestClient
 ) -> None:
-    api.put(PODS, pod("gone"))
-    api.put(PODS, pod("reborn"))
+    api.put(PODS, pod("gone", namespace="default"))
+    api.put(PODS, pod("reborn", namespace="default"))
     seen: list[tuple[str, str]] = []
     informer = Informer(client, PODS, backoff=QUICK)
     informer.add_handler(
@@ -263,8 +255,8 @@ async def test_a_compacted_watch_lists_again_and_reports_what_was_missed(
         await api.stop()
         api.remove(PODS, "default", "gone")
         api.remove(PODS, "default", "reborn")
-        api.put(PODS, pod("reborn"))
-        api.put(PODS, pod("new"))
+        api.put(PODS, pod("reborn", namespace="default"))
+        api.put(PODS, pod("new", namespace="default"))
         api.compact()
         await api.start()
         await until(lambda: len(seen) == 4)
@@ -279,10 +271,10 @@ async def test_a_compacted_watch_lists_again_and_reports_what_was_missed(
 
 
 async def test_selectors_reach_the_server(api: FakeApi, client: RestClient) -> None:
-    mine = pod("mine")
+    mine = pod("mine", namespace="default")
     mine["spec"] = {"nodeName": "node-0"}
     api.put(PODS, mine)
-    api.put(PODS, pod("other"))
+    api.put(PODS, pod("other", namespace="default"))
     informer = Informer(client, PODS, field_selector="spec.nodeName=node-0")
     async with asyncio.TaskGroup() as group:
         task = group.create_task(informer.run())
@@ -293,7 +285,7 @@ async def test_selectors_reach_the_server(api: FakeApi, client: RestClient) -> N
 
 async def test_the_same_event_again_raises_its_count(api: FakeApi, client: RestClient) -> None:
     recorder = EventRecorder(client, real_clock(), "kubelet", host="node-0")
-    subject = api.put(PODS, pod("a"))
+    subject = api.put(PODS, pod("a", namespace="default"))
     async with asyncio.TaskGroup() as group:
         task = group.create_task(recorder.run())
         for _ in range(3):
@@ -312,7 +304,7 @@ async def test_the_same_event_again_raises_its_count(api: FakeApi, client: RestC
 
 async def test_a_rejected_watch_raises_the_status(api: FakeApi, client: RestClient) -> None:
     api.compact()
-    api.put(SERVICES, pod("s"))
+    api.put(SERVICES, pod("s", namespace="default"))
     with pytest.raises(ApiError) as expired:
         await watch_to_the_end(client, resource_version="1")
     assert expired.value.is_expired

@@ -7,30 +7,26 @@ import json
 from typing import Any
 
 from podwire.emulator.kube.client.shared_parts import MAX_OWNERS, SharedParts
+from tests.support.builders import running_pod
 
 
-def pod(name: str, owner: str = "rs", token: str = "") -> dict[str, Any]:
-    mounts = [{"name": f"token-{token or name}", "mountPath": "/var/run/secrets"}]
-    probe = {"httpGet": {"path": "/health", "port": 8080}, "periodSeconds": 10}
-    text = json.dumps(
-        {
-            "metadata": {"name": name, "ownerReferences": [{"uid": owner}], "managedFields": [1]},
-            "spec": {
-                "containers": [{"name": "c", "volumeMounts": mounts, "readinessProbe": probe}]
-            },
-            "status": {"podIP": f"10.0.0.{len(name)}"},
-        }
-    )
-    loaded: dict[str, Any] = json.loads(text)
-    return loaded
+def decoded_pod(name: str, owner: str = "rs", token: str = "") -> Any:
+    """Return a pod that shares no value with another, like one from a response."""
+    container = {
+        "volumeMounts": [{"name": f"token-{token or name}", "mountPath": "/var/run/secrets"}],
+        "readinessProbe": {"httpGet": {"path": "/health", "port": 8080}, "periodSeconds": 10},
+    }
+    obj = running_pod(name, owner=owner, ip=f"10.0.0.{len(name)}", container=container)
+    obj["metadata"]["managedFields"] = [1]
+    return json.loads(json.dumps(obj))
 
 
 def test_pods_of_one_owner_share_what_is_equal_and_keep_what_is_not() -> None:
     transform = SharedParts()
-    wanted = [pod("a"), pod("bb"), pod("a", owner="other")]
+    wanted = [decoded_pod("a"), decoded_pod("bb"), decoded_pod("a", owner="other")]
     for each in wanted:
         del each["metadata"]["managedFields"]
-    given = [pod("a"), pod("bb"), pod("a", owner="other")]
+    given = [decoded_pod("a"), decoded_pod("bb"), decoded_pod("a", owner="other")]
     before = copy.deepcopy(given)
     first, second, other = (transform(each) for each in given)
     assert [first, second, other] == wanted
@@ -43,9 +39,9 @@ def test_pods_of_one_owner_share_what_is_equal_and_keep_what_is_not() -> None:
 
 def test_few_owners_are_remembered() -> None:
     transform = SharedParts()
-    first = transform(pod("a", owner="0", token="t"))
+    first = transform(decoded_pod("a", owner="0", token="t"))
     for number in range(1, MAX_OWNERS + 1):
-        transform(pod("a", owner=str(number)))
-    again = transform(pod("a", owner="0", token="t"))
+        transform(decoded_pod("a", owner=str(number)))
+    again = transform(decoded_pod("a", owner="0", token="t"))
     assert again == first
     assert again["spec"] is not first["spec"]

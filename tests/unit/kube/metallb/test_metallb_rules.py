@@ -13,6 +13,7 @@ from podwire.emulator.kube.metallb.model import Defaults, Peer
 from podwire.emulator.kube.metallb.objects import ConfigError, read_config, read_pool
 from podwire.emulator.kube.metallb.validation import validate, warnings
 from podwire.emulator.net.addr import Prefix, parse_ip
+from tests.support.builders import load_balancer
 
 Object = dict[str, Any]
 DEFAULTS = Defaults(Prefix.parse("172.17.7.128/25"), pool6=Prefix.parse_any("fd00:1::/64"))
@@ -30,13 +31,9 @@ def peer(**spec: Any) -> Object:
     return obj("BGPPeer", **{"myASN": 1, "peerASN": 2, "peerAddress": "10.0.0.1", **spec})
 
 
-def service(port: int = 80, ip: str = "", spec: Object | None = None, **notes: str) -> Object:
-    annotations = {f"metallb.universe.tf/{k.replace('_', '-')}": v for k, v in notes.items()}
-    return {
-        "metadata": {"name": "web", "namespace": "shop", "annotations": annotations},
-        "spec": {"type": "LoadBalancer", "ports": [{"port": port}], **(spec or {})},
-        "status": {"loadBalancer": {"ingress": [{"ip": ip}]}},
-    }
+SHARING_KEY = "metallb.universe.tf/allow-shared-ip"
+POOL_NAME = "metallb.universe.tf/address-pool"
+REQUESTED_IPS = "metallb.universe.tf/loadBalancerIPs"
 
 
 def choose(pools: list[Object], svc: Object, current: str = "", **held: Object) -> str:
@@ -97,45 +94,60 @@ def test_the_config_map_of_old_releases_draws_a_warning() -> None:
 
 def test_own_pools_replace_the_cluster_files() -> None:
     own, manual = pool("own", "10.0.0.0/32"), pool("manual", "10.1.0.0/24", autoAssign=False)
-    assert choose([own], service(), "172.17.7.129") == "10.0.0.0"
-    assert choose([own], service(), a=service(ip="10.0.0.0")) == "no available IPs in pool own"
-    assert choose([manual], service(), "172.17.7.140") == "172.17.7.140"
-    assert choose([manual], service(address_pool="manual"), "172.17.7.140") == "10.1.0.0"
-    assert choose([manual], service(address_pool="x")) == 'unknown pool "x"'
-    assert choose([own], service(loadBalancerIPs="172.17.7.150")) == "172.17.7.150"
-    assert "not allowed in config" in choose([own], service(loadBalancerIPs="10.5.0.0"))
+    assert choose([own], load_balancer(), "172.17.7.129") == "10.0.0.0"
+    assert (
+        choose([own], load_balancer(), a=load_balancer("10.0.0.0"))
+        == "no available IPs in pool own"
+    )
+    assert choose([manual], load_balancer(), "172.17.7.140") == "172.17.7.140"
+    assert (
+        choose([manual], load_balancer(annotations={POOL_NAME: "manual"}), "172.17.7.140")
+        == "10.1.0.0"
+    )
+    assert choose([manual], load_balancer(annotations={POOL_NAME: "x"})) == 'unknown pool "x"'
+    assert (
+        choose([own], load_balancer(annotations={REQUESTED_IPS: "172.17.7.150"})) == "172.17.7.150"
+    )
+    assert "not allowed in config" in choose(
+        [own], load_balancer(annotations={REQUESTED_IPS: "10.5.0.0"})
+    )
     inside = pool("inside", "172.17.7.129-172.17.7.131", autoAssign=False)
-    assert choose([inside], service()) == "172.17.7.132"
+    assert choose([inside], load_balancer()) == "172.17.7.132"
 
 
 def test_buggy_addresses_and_those_of_machines_are_skipped() -> None:
     careful = pool("a", "10.0.0.255-10.0.2.0", avoidBuggyIPs=True)
-    assert choose([careful], service()) == "10.0.1.1"
+    assert choose([careful], load_balancer()) == "10.0.1.1"
     assert size_of(read_pool(careful), 4) == 254
-    assert choose([pool("a", "10.9.0.0/24")], service()) == "10.9.0.1"
+    assert choose([pool("a", "10.9.0.0/24")], load_balancer()) == "10.9.0.1"
 
 
 def test_reserved_pools_come_first_by_priority() -> None:
     team = [{"matchLabels": {"team": "a"}}]
     pools = [
         pool("a", "10.0.0.0/24"),
-        pool("b", "10.0.1.0/24", serviceAllocation={"namespaces": ["shop"]}),
+        pool("b", "10.0.1.0/24", serviceAllocation={"namespaces": ["default"]}),
         pool("c", "10.0.2.0/24", serviceAllocation={"priority": 9, "namespaceSelectors": team}),
         pool("d", "10.0.3.0/24", serviceAllocation={"priority": 1, "serviceSelectors": team}),
     ]
-    assert [choose(pools[:n], service()) for n in (2, 4)] == ["10.0.1.0", "10.0.2.0"]
-    assert "not compatible" in choose(pools, service(address_pool="d"))
+    assert [choose(pools[:n], load_balancer()) for n in (2, 4)] == ["10.0.1.0", "10.0.2.0"]
+    assert "not compatible" in choose(pools, load_balancer(annotations={POOL_NAME: "d"}))
 
 
 def test_sharing_needs_one_key_other_ports_and_the_same_backends() -> None:
-    pools, first = [pool("a", "10.0.0.0/24")], service(80, "10.0.0.0", allow_shared_ip="k")
+    pools, first = (
+        [pool("a", "10.0.0.0/24")],
+        load_balancer("10.0.0.0", port=80, annotations={SHARING_KEY: "k"}),
+    )
     local = {"externalTrafficPolicy": "Local"}
-    assert choose(pools, service(81, allow_shared_ip="k"), a=first) == "10.0.0.0"
+    assert (
+        choose(pools, load_balancer(port=81, annotations={SHARING_KEY: "k"}), a=first) == "10.0.0.0"
+    )
     for other in (
-        service(80, allow_shared_ip="k"),
-        service(81, allow_shared_ip="other"),
-        service(81, spec=local, allow_shared_ip="k"),
-        service(81),
+        load_balancer(port=80, annotations={SHARING_KEY: "k"}),
+        load_balancer(port=81, annotations={SHARING_KEY: "other"}),
+        load_balancer(port=81, annotations={SHARING_KEY: "k"}, **local),
+        load_balancer(port=81),
     ):
         assert choose(pools, other, a=first) == "10.0.0.1"
 
@@ -150,13 +162,13 @@ def test_routes_and_peers() -> None:
         peer(),
     ]
     config = read_config(objects, DEFAULTS)
-    found = routes_of(config, service(ip="10.0.0.5"), {"m"}, "n", {"edge": "yes"})
+    found = routes_of(config, load_balancer("10.0.0.5"), {"m"}, "n", {"edge": "yes"})
     assert [(str(each.prefix), each.local_pref, each.communities) for each in found] == [
         ("10.0.0.5/32", 100, ((65535, 65282),)),
         ("10.0.0.0/24", 0, ()),
     ]
-    assert len(routes_of(config, service(ip="10.0.0.5"), {"m"}, "n", {})) == 1
-    assert not routes_of(config, service(ip="172.17.7.129"), {"m"}, "n", {})
+    assert len(routes_of(config, load_balancer("10.0.0.5"), {"m"}, "n", {})) == 1
+    assert not routes_of(config, load_balancer("172.17.7.129"), {"m"}, "n", {})
     routers = [Peer(ip, parse_ip(ip), 3, 4) for ip in ("10.0.0.1", "10.0.0.2")]
     assert [each.name for each in peers_of(config, {}, routers)] == ["new", "10.0.0.2"]
 
@@ -189,13 +201,13 @@ BOTH = pool("c", "10.2.0.0/24", "fd00:2::5-fd00:2::5")
 def test_each_family_gets_an_address_from_one_pool(
     pools: list[Object], spec: Object, current: str, expected: str
 ) -> None:
-    assert choose(pools, service(spec=spec), current) == expected
+    assert choose(pools, load_balancer(**spec), current) == expected
 
 
 def test_only_a_required_family_has_to_be_available() -> None:
-    other = service(ip="fd00:2::5")
-    assert choose([BOTH], service(spec=PREFER), other=other) == "10.2.0.0"
-    assert choose([BOTH], service(spec=REQUIRE), other=other) == "no available IPs in pool c"
+    other = load_balancer("fd00:2::5")
+    assert choose([BOTH], load_balancer(**PREFER), other=other) == "10.2.0.0"
+    assert choose([BOTH], load_balancer(**REQUIRE), other=other) == "no available IPs in pool c"
 
 
 @pytest.mark.parametrize(
@@ -211,4 +223,6 @@ def test_only_a_required_family_has_to_be_available() -> None:
 def test_requested_addresses_match_the_families(
     spec: Object, requested: str, expected: str
 ) -> None:
-    assert expected in choose([FOUR, BOTH], service(spec=spec, loadBalancerIPs=requested))
+    assert expected in choose(
+        [FOUR, BOTH], load_balancer(annotations={REQUESTED_IPS: requested}, **spec)
+    )

@@ -20,6 +20,7 @@ from podwire.emulator.testing.attached.entries import (
     undo_order,
 )
 from podwire.emulator.testing.attached.ledger import Ledger
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,9 +29,9 @@ PODS = "/api/v1/namespaces/lab/pods"
 MTU = KernelSetting(0, "node-0", ["ip", "link", "show", "eth0"], "mtu 900", [])
 
 
-def pod(name: str = "web", second: int = 10, **metadata: Any) -> dict[str, Any]:
+def created_pod(name: str = "web", second: int = 10, **metadata: Any) -> dict[str, Any]:
     created = f"1970-01-01T00:00:{second:02}Z"
-    return {"metadata": {"name": name, "uid": "u", "creationTimestamp": created, **metadata}}
+    return pod(name, labels={}, metadata={"uid": "u", "creationTimestamp": created} | metadata)
 
 
 def edit(at: float = 0, uid: str = "u") -> Edited:
@@ -39,26 +40,28 @@ def edit(at: float = 0, uid: str = "u") -> Edited:
 
 def test_a_later_object_of_the_same_name_is_not_the_runs() -> None:
     entry = Created(10, PODS, "web", "u")
-    assert entry.find([pod(second=50)])
-    assert entry.find([pod(uid="other")]) is None
+    assert entry.find([created_pod(second=50)])
+    assert entry.find([created_pod(uid="other")]) is None
 
 
 def test_an_unconfirmed_object_must_have_appeared_right_after_its_request() -> None:
     entry = Created(10.5, PODS, "web")
-    assert [second for second in range(60) if entry.find([pod(second=second)])] == [*range(10, 16)]
-    assert entry.find([pod("other")]) is None
+    assert [second for second in range(60) if entry.find([created_pod(second=second)])] == [
+        *range(10, 16)
+    ]
+    assert entry.find([created_pod("other")]) is None
 
 
 def test_an_unconfirmed_generated_name_must_be_unambiguous() -> None:
-    entry, own = Created(10, PODS, "", prefix="job-"), pod("job-a", generateName="job-")
-    assert entry.find([pod(), own]) == own
-    assert entry.find([own, pod("job-b", generateName="job-")]) is None
-    assert Created(10, PODS, "").find([pod()]) is None
+    entry, own = Created(10, PODS, "", prefix="job-"), created_pod("job-a", generateName="job-")
+    assert entry.find([created_pod(), own]) == own
+    assert entry.find([own, created_pod("job-b", generateName="job-")]) is None
+    assert Created(10, PODS, "").find([created_pod()]) is None
 
 
 def test_undoing_keeps_what_others_changed_between_and_after_the_writes() -> None:
     def labeled(values: str) -> dict[str, Any]:
-        return pod(labels=dict(zip("abc", values, strict=True)))
+        return created_pod(labels=dict(zip("abc", values, strict=True)))
 
     entry = edit().followed_by(labeled("000"), labeled("111"))
     entry = entry.followed_by(labeled("1u1"), labeled("222"))
@@ -68,7 +71,7 @@ def test_undoing_keeps_what_others_changed_between_and_after_the_writes() -> Non
 def test_the_status_and_the_counters_of_rollouts_are_not_undone() -> None:
     def revision(number: str, note: str) -> dict[str, Any]:
         annotations = {"deployment.kubernetes.io/revision": number, "note": note}
-        return pod(annotations=annotations, resourceVersion=number) | {"status": number}
+        return created_pod(annotations=annotations, resourceVersion=number) | {"status": number}
 
     entry = edit().followed_by(revision("1", "old"), revision("2", "new"))
     assert entry.undone(revision("2", "new")) == revision("2", "old")

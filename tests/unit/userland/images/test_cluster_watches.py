@@ -11,16 +11,13 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+from tests.support.builders import stored_service
 from tests.support.cluster.kubelet_world import FakeApi
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     Object = dict[str, Any]
-
-
-def service(name: str) -> Object:
-    return {"metadata": {"name": name, "namespace": "default", "uid": name}, "spec": {}}
 
 
 def noting(seen: list[str]) -> Callable[[str, Object | None, Object | None], None]:
@@ -30,7 +27,7 @@ def noting(seen: list[str]) -> Callable[[str, Object | None, Object | None], Non
 async def test_a_collection_is_watched_once_and_while_it_is_needed() -> None:
     api = FakeApi()
     path = "/api/v1/namespaces/default/services"
-    api.put(f"{path}/web", service("web"))
+    api.put(f"{path}/web", stored_service("web"))
     config = KubeConfig(server=await api.start())
     async with RestClient(config, rng=random.Random(1)) as client:
         watches = ClusterWatches(client, logging.getLogger(), {})
@@ -43,7 +40,7 @@ async def test_a_collection_is_watched_once_and_while_it_is_needed() -> None:
         assert watches.follow(SERVICES, note_second) is informer
         assert first == second == ["ADDED web"]
         watches.leave(SERVICES, note_first)
-        api.put(f"{path}/db", service("db"))
+        api.put(f"{path}/db", stored_service("db"))
         await api.until(lambda: second[1:] == ["ADDED db"])
         assert first == ["ADDED web"]
         assert len(api.watchers) == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from functools import partial
 from typing import Any
 
 import pytest
@@ -30,6 +31,7 @@ from podwire.agents.controllers.shared.core.backends import (
 )
 from podwire.agents.controllers.shared.core.trigger_times import TRIGGER_TIME, TriggerTimes
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
+from tests.support.builders import stored_service
 from tests.support.cluster.controller_values import (
     Object,
     condition,
@@ -44,13 +46,12 @@ from tests.support.cluster.controller_values import (
 SLICE_LABELS = {MANAGED_BY: MANAGER, SERVICE_NAME: "web"}
 MANAGED = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 PORT_80 = {"name": "", "port": 80, "protocol": "TCP"}
-AUTO = {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}
+AUTO = {"service.kubernetes.io/topology-mode": "Auto"}
 ENABLED = "Topology Aware Hints has been enabled"
 
-
-def service(*, metadata: Object | None = None, **spec: Any) -> Object:
-    defaults = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
-    return obj(spec=defaults | spec, **(metadata or {}))
+web = partial(
+    stored_service, namespace="shop", metadata={"uid": "uid-web", "creationTimestamp": stamp(-1000)}
+)
 
 
 def backend(number: int, **fields: Any) -> Object:
@@ -103,22 +104,22 @@ def test_a_target_port_is_a_number_a_container_ports_name_or_the_services_port()
         {"port": 5, "targetPort": "unknown"},
     ]
     containers = [{}, {"ports": [{"name": "http", "containerPort": 40}]}]
-    [found] = backends(service(ports=ports), [backend(1, spec={"containers": containers})])
+    [found] = backends(web(ports=ports), [backend(1, spec={"containers": containers})])
     assert found.ports == (
         Port("", "TCP", 1),
         Port("zero", "TCP", 2, "http"),
         Port("", "UDP", 30),
         Port("", "TCP", 40),
     )
-    assert backends(service(ports=ports[3:]), [backend(1)])[0].ports == ()
+    assert backends(web(ports=ports[3:]), [backend(1)])[0].ports == ()
 
 
 def test_a_pod_is_inspected_again_only_if_it_or_the_services_ports_change() -> None:
     seen, pods = SeenPods(), [backend(10), obj("no address"), backend(9)]
-    first = backends(service(), pods, seen)
+    first = backends(web(), pods, seen)
     assert [each.name for each in first] == ["p9", "p10"]
-    assert backends(service(), pods, seen)[0] is first[0]
-    assert backends(service(ports=[{"port": 81}]), pods, seen)[0].ports == (Port("", "TCP", 81),)
+    assert backends(web(), pods, seen)[0] is first[0]
+    assert backends(web(ports=[{"port": 81}]), pods, seen)[0].ports == (Port("", "TCP", 81),)
 
 
 def test_only_slices_of_the_manager_that_name_a_service_are_indexed() -> None:
@@ -133,7 +134,7 @@ def test_ports_with_the_same_addresses_share_a_subset() -> None:
         backend(1, spec={"hostname": "one", "subdomain": "web"}),
         backend(2, ready=False, node=""),
     ]
-    [create] = plan_endpoints(service(ports=ports, clusterIP="None"), pods, None).actions
+    [create] = plan_endpoints(web(ports=ports, clusterIP="None"), pods, None).actions
     metadata = {"name": "web", "namespace": "shop", "labels": MANAGED | {HEADLESS_LABEL: ""}}
     assert create.obj["metadata"] == metadata
     assert create.obj["subsets"] == [
@@ -148,7 +149,7 @@ def test_ports_with_the_same_addresses_share_a_subset() -> None:
 
 
 def test_a_service_without_ports_publishes_addresses_also_of_terminating_pods() -> None:
-    owner = service(ports=None, publishNotReadyAddresses=True)
+    owner = web(ports=None, publishNotReadyAddresses=True)
     [create] = plan_endpoints(owner, [backend(1, ready=False, deleting=True)], None).actions
     address = {"ip": "10.0.0.1", "nodeName": "n1", "targetRef": target(1)}
     assert create.obj["subsets"] == [{"addresses": [address]}]
@@ -157,14 +158,14 @@ def test_a_service_without_ports_publishes_addresses_also_of_terminating_pods() 
 def test_endpoints_lose_what_no_longer_applies_and_are_deleted_with_their_service() -> None:
     current = obj(labels=MANAGED, annotations={OVER_CAPACITY: "truncated"}) | {"subsets": [{}]}
     body = {"subsets": None, "metadata": {"annotations": {OVER_CAPACITY: None}}}
-    assert plan_endpoints(service(), [], current) == Plan((Patch(ENDPOINTS, "shop", "web", body),))
-    assert plan_endpoints(service(), [], obj(labels=MANAGED)) == Plan()
+    assert plan_endpoints(web(), [], current) == Plan((Patch(ENDPOINTS, "shop", "web", body),))
+    assert plan_endpoints(web(), [], obj(labels=MANAGED)) == Plan()
     assert plan_endpoints(None, [], current) == Plan((Delete(ENDPOINTS, "shop", "web"),))
     assert plan_endpoints(None, [], None) == Plan()
 
 
 def test_a_changed_slice_is_patched_with_its_version() -> None:
-    owner = service(ports=[{"port": 80, "appProtocol": "http"}], clusterIP="None")
+    owner = web(ports=[{"port": 80, "appProtocol": "http"}], clusterIP="None")
     named = backend(1, spec={"hostname": "one", "subdomain": "web"})
     current = stored_slice("a", 1, labels=SLICE_LABELS | {"old": "1"})
     body = {
@@ -183,7 +184,7 @@ def test_a_changed_slice_is_patched_with_its_version() -> None:
 
 def test_pods_stay_in_their_slices_and_new_ones_fill_gaps_then_unused_slices() -> None:
     def planned(numbers: list[int], *current: Object) -> list[tuple[str, list[int] | None]]:
-        return contents(slices_plan(service(), [backend(each) for each in numbers], *current))
+        return contents(slices_plan(web(), [backend(each) for each in numbers], *current))
 
     a, b = stored_slice("a", 3), stored_slice("b", 2, 3)
     assert planned([1, 2, 3], a, b) == [("a", [3, 1]), ("b", [2])]
@@ -196,27 +197,25 @@ def test_pods_stay_in_their_slices_and_new_ones_fill_gaps_then_unused_slices() -
 
 def test_a_service_without_pods_keeps_its_first_slice_and_empties_it() -> None:
     empty = stored_slice("a", port=None)
-    assert contents(slices_plan(service(), [], empty, stored_slice("b"))) == [("b", None)]
+    assert contents(slices_plan(web(), [], empty, stored_slice("b"))) == [("b", None)]
     relabeled = stored_slice("a", port=None, labels={})
     for current in (stored_slice("a"), stored_slice("a", 1, port=None), relabeled):
-        assert contents(slices_plan(service(), [], current)) == [("a", [])]
-    partial = plan_family(
-        service(), "IPv4", [], [empty], random.Random(1), None, {}, has_others=True
-    )
+        assert contents(slices_plan(web(), [], current)) == [("a", [])]
+    partial = plan_family(web(), "IPv4", [], [empty], random.Random(1), None, {}, has_others=True)
     assert contents(partial) == [("a", None)]
 
 
 def test_slices_stay_when_their_service_loses_its_selector_or_is_deleted() -> None:
     current = stored_slice("a", 1)
     auto = AutoHints(results={"IPv4": ENABLED})
-    assert slices_plan(service(selector=None), [], current, auto=auto) == Plan()
+    assert slices_plan(web(selector=None), [], current, auto=auto) == Plan()
     assert auto.results == {}
-    assert slices_plan(service(type="ExternalName"), [], current) == Plan()
+    assert slices_plan(web(type="ExternalName"), [], current) == Plan()
     assert slices_plan(None, [], current) == Plan()
 
 
 def test_a_service_that_waits_for_a_finalizer_has_its_slices_updated_but_not_created() -> None:
-    leaving = service(metadata={"deleting": True})
+    leaving = web(metadata=obj(deleting=True)["metadata"])
     assert contents(slices_plan(leaving, [backend(2)], stored_slice("a", 1))) == [("a", [2])]
     assert slices_plan(leaving, [backend(2)]) == Plan()
 
@@ -224,7 +223,7 @@ def test_a_service_that_waits_for_a_finalizer_has_its_slices_updated_but_not_cre
 def test_a_recreated_service_replaces_the_slices_of_its_predecessor() -> None:
     def planned(owner: str) -> list[tuple[str, list[int] | None]]:
         current = stored_slice("a", 1, ownerReferences=[controller_reference(owner, "Service")])
-        return contents(slices_plan(service(), [backend(1)], current))
+        return contents(slices_plan(web(), [backend(1)], current))
 
     assert planned("web") == []
     assert planned("earlier") == [("new", [1]), ("a", None)]
@@ -235,7 +234,7 @@ def test_a_named_port_is_found_in_containers_then_sidecars_but_not_init_containe
         return {"ports": [{"name": "http", "containerPort": number}], **fields}
 
     def ports(**spec: list[Object]) -> list[int]:
-        named = service(ports=[{"port": 80, "targetPort": "http"}])
+        named = web(ports=[{"port": 80, "targetPort": "http"}])
         [found] = backends(named, [backend(1, spec=spec)])
         return [each.port for each in found.ports]
 
@@ -249,13 +248,13 @@ def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
     times = TriggerTimes()
 
     def written(plan: Plan) -> str | None:
-        [action] = times.annotate(service(), plan).actions
+        [action] = times.annotate(web(), plan).actions
         document = action.obj if isinstance(action, Create) else action.body
         return document["metadata"]["annotations"][TRIGGER_TIME]
 
-    update = plan_endpoints(service(), [backend(1)], obj(labels=MANAGED))
+    update = plan_endpoints(web(), [backend(1)], obj(labels=MANAGED))
     times.pod_changed("shop/web", None, backend(1, since=-9))
-    assert written(plan_endpoints(service(), [], None)) == stamp(-1000)
+    assert written(plan_endpoints(web(), [], None)) == stamp(-1000)
     for since in (-3, -5, -4):
         times.pod_changed("shop/web", backend(1, since=-9), backend(1, since=since))
     assert written(update) == stamp(-5)
@@ -264,9 +263,9 @@ def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
     assert written(update) is None
     times.pod_changed("shop/web", backend(1), backend(1, deleting=True))
     truncated = obj(labels=MANAGED, annotations={OVER_CAPACITY: "truncated"})
-    [patch] = times.annotate(service(), plan_endpoints(service(), [], truncated)).actions
+    [patch] = times.annotate(web(), plan_endpoints(web(), [], truncated)).actions
     assert patch.body == {"metadata": {"annotations": {OVER_CAPACITY: None, TRIGGER_TIME: None}}}
-    [create] = times.annotate(service(), plan_endpoints(service(), [], None)).actions
+    [create] = times.annotate(web(), plan_endpoints(web(), [], None)).actions
     assert "annotations" not in create.obj["metadata"]
     times.forget("shop/web")
     assert written(update) == stamp(-1000)
@@ -274,7 +273,7 @@ def test_writes_carry_the_time_of_the_earliest_change_of_readiness() -> None:
 
 def test_traffic_distribution_gives_ready_endpoints_the_hints_that_are_known() -> None:
     def hinted(distribution: str | None, zones: Object, **fields: Any) -> tuple[Any, Any]:
-        owner = service(trafficDistribution=distribution)
+        owner = web(trafficDistribution=distribution)
         [create] = slices_plan(owner, [backend(1, **fields)], zones=zones).actions
         [found] = create.obj["endpoints"]
         return found.get("zone"), found.get("hints")
@@ -299,11 +298,11 @@ def test_a_change_of_automatic_hints_is_reported_once() -> None:
 
     enabled = [("Normal", hints.ENABLED, f"{ENABLED}, addressType: IPv4")]
     too_few = warning("Insufficient number of endpoints (1 endpoints, 2 zones)")
-    assert reported(service(metadata=AUTO), backend(1)) == too_few
-    assert reported(service()) == []
-    assert reported(service(metadata=AUTO), backend(1), backend(2)) == enabled
-    assert reported(service(metadata=AUTO), backend(1), backend(2)) == []
-    assert reported(service()) == warning("Topology Aware Hints has been disabled")
+    assert reported(web(annotations=AUTO), backend(1)) == too_few
+    assert reported(web()) == []
+    assert reported(web(annotations=AUTO), backend(1), backend(2)) == enabled
+    assert reported(web(annotations=AUTO), backend(1), backend(2)) == []
+    assert reported(web()) == warning("Topology Aware Hints has been disabled")
 
 
 def test_a_nodes_capacity_is_its_zone_and_its_allocatable_millicores() -> None:
@@ -410,7 +409,7 @@ def test_a_mirrored_slice_copies_addresses_ports_and_metadata_and_is_patched_in_
     source = obj(annotations=annotations, labels={"a": "1"}) | {"subsets": [subset]}
 
     def mirrored(endpoints: Object, *current: Object) -> tuple[Any, ...]:
-        return plan_mirror(endpoints, service(selector=None), current, random.Random(1)).actions
+        return plan_mirror(endpoints, web(selector=None), current, random.Random(1)).actions
 
     [(_, created, _)] = mirrored(source)
     assert created["endpoints"] == [
@@ -426,17 +425,17 @@ def test_a_mirrored_slice_copies_addresses_ports_and_metadata_and_is_patched_in_
 
 
 def test_endpoints_get_the_subsets_of_new_pods() -> None:
-    [create] = plan_endpoints(service(), [backend(1)], None).actions
-    [patch] = plan_endpoints(service(), [backend(1)], obj(labels=MANAGED)).actions
+    [create] = plan_endpoints(web(), [backend(1)], None).actions
+    [patch] = plan_endpoints(web(), [backend(1)], obj(labels=MANAGED)).actions
     assert patch.body == {"subsets": create.obj["subsets"]}
 
 
 def test_a_slice_with_named_ports_is_recognized_and_loses_endpoints_without_a_pod() -> None:
     ports = [PORT_80 | {"name": "http"}]
     current = stored_slice("a", 1) | {"ports": ports}
-    assert slices_plan(service(ports=ports), [backend(1)], current) == Plan()
+    assert slices_plan(web(ports=ports), [backend(1)], current) == Plan()
     current["endpoints"].append({"addresses": ["192.0.2.1"]})
-    assert contents(slices_plan(service(ports=ports), [backend(1)], current)) == [("a", [1])]
+    assert contents(slices_plan(web(ports=ports), [backend(1)], current)) == [("a", [1])]
     assert Layout([current]).slice_names == {"a"}
 
 
@@ -446,7 +445,7 @@ def test_automatic_hints_are_not_rewritten_while_the_endpoints_stay() -> None:
         each |= {"zone": "east", "hints": {"forZones": [{"name": zone}]}}
     for _ in range(2):
         options = {"zones": {"n1": "east"}, "auto": AutoHints({"east": 0.5, "west": 0.5})}
-        plan = slices_plan(service(metadata=AUTO), [backend(1), backend(2)], current, **options)
+        plan = slices_plan(web(annotations=AUTO), [backend(1), backend(2)], current, **options)
         assert writes(plan) == []
         first, second = current["endpoints"]
         first["hints"], second["hints"] = second["hints"], first["hints"]

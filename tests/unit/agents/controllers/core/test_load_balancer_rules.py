@@ -25,6 +25,7 @@ from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
+from tests.support.builders import load_balancer
 from tests.support.cluster.controller_values import NOW, Object, condition, events, obj, writes
 
 ADDRESS = "10.1.0.200"
@@ -39,11 +40,6 @@ def metallb(kind: str, name: str = "main", **spec: Any) -> Object:
 POOL = metallb("IPAddressPool", addresses=[f"{ADDRESS}-10.1.0.201"])
 L2, BGP = metallb("L2Advertisement"), metallb("BGPAdvertisement")
 PEER = metallb("BGPPeer", "tor", myASN=64500, peerASN=64501, peerAddress="10.1.0.1")
-
-
-def service(*addresses: str, annotations: Object | None = None, **spec: Any) -> Object:
-    status = {"loadBalancer": {"ingress": [{"ip": each} for each in addresses]}}
-    return obj(spec={"type": "LoadBalancer", **spec}, status=status, annotations=annotations)
 
 
 def allocate(subject: Object, *objects: Object, full: bool = False, reported: str = "") -> Outcome:
@@ -63,22 +59,24 @@ def summary(outcome: Outcome) -> tuple[list[str] | None, Object | None, list[str
 
 def test_an_address_of_a_pool_is_annotated_and_then_left_alone() -> None:
     marks = {FROM_POOL: "main"}
-    assert summary(allocate(service(), POOL)) == ([ADDRESS], marks, ["IPAllocated"])
-    assert summary(allocate(service(ADDRESS), POOL)) == ([ADDRESS], marks, [])
-    assert allocate(service(ADDRESS, annotations=marks), POOL) == Outcome()
+    assert summary(allocate(load_balancer(), POOL)) == ([ADDRESS], marks, ["IPAllocated"])
+    assert summary(allocate(load_balancer(ADDRESS), POOL)) == ([ADDRESS], marks, [])
+    assert allocate(load_balancer(ADDRESS, annotations=marks), POOL) == Outcome()
 
 
 def test_services_that_are_deleted_or_belong_to_another_controller_are_left_alone() -> None:
     assert allocate(obj(spec={"type": "LoadBalancer"}, deleting=True), POOL) == Outcome()
-    assert allocate(service(loadBalancerClass="other"), POOL) == Outcome()
-    assert allocate(service("192.0.2.1", loadBalancerIP="192.0.2.1"), POOL) == Outcome()
-    assert allocate(service("192.0.2.1", type="ClusterIP"), POOL) == Outcome()
-    no_pools = Allocator(read_config((), Defaults()), service(), {}, lambda _: [], lambda _: False)
+    assert allocate(load_balancer(loadBalancerClass="other"), POOL) == Outcome()
+    assert allocate(load_balancer("192.0.2.1", loadBalancerIP="192.0.2.1"), POOL) == Outcome()
+    assert allocate(load_balancer("192.0.2.1", type="ClusterIP"), POOL) == Outcome()
+    no_pools = Allocator(
+        read_config((), Defaults()), load_balancer(), {}, lambda _: [], lambda _: False
+    )
     assert plan_address(no_pools) == Outcome()
 
 
 def test_a_service_that_is_no_load_balancer_any_more_loses_its_address() -> None:
-    changed = service(ADDRESS, type="ClusterIP", annotations={FROM_POOL: "main"})
+    changed = load_balancer(ADDRESS, type="ClusterIP", annotations={FROM_POOL: "main"})
     assert summary(allocate(changed, POOL)) == ([], {FROM_POOL: None}, ["DeletedLoadBalancer"])
 
 
@@ -88,28 +86,28 @@ def test_a_change_of_address_is_a_warning_unless_it_was_requested() -> None:
 
     allocated = ("Normal", "IPAllocated")
     cleared = ("Normal", "ClearAssignment")
-    assert change(service("10.9.0.1")) == [cleared, allocated, ("Warning", "AddressChanged")]
+    assert change(load_balancer("10.9.0.1")) == [cleared, allocated, ("Warning", "AddressChanged")]
     for before in ("10.1.0.201", "192.0.2.1"):
-        requested = service(before, loadBalancerIP=ADDRESS)
+        requested = load_balancer(before, loadBalancerIP=ADDRESS)
         assert change(requested) == [allocated, ("Normal", "AddressChanged")]
 
 
 def test_the_address_of_a_deleted_pool_is_replaced_or_cleared() -> None:
-    stale = service(ADDRESS, annotations={FROM_POOL: "main"})
+    stale = load_balancer(ADDRESS, annotations={FROM_POOL: "main"})
     reasons = ["EnsuringLoadBalancer", "ClearAssignment", "EnsuredLoadBalancer", "AddressChanged"]
     assert summary(allocate(stale)) == (["10.9.0.1"], {FROM_POOL: None}, reasons)
     reasons = ["ClearAssignment", "SyncLoadBalancerFailed"]
     assert summary(allocate(stale, full=True)) == ([], {FROM_POOL: None}, reasons)
-    damaged = service("nonsense", annotations={FROM_POOL: "main"})
+    damaged = load_balancer("nonsense", annotations={FROM_POOL: "main"})
     assert summary(allocate(damaged, POOL))[0] == [ADDRESS]
 
 
 def test_a_failed_allocation_is_reported_once_and_retried() -> None:
     problem = "no available IPs in pool main"
-    failed = allocate(service(), POOL, full=True)
-    message = f'Failed to allocate IP for "shop/web": {problem}'
+    failed = allocate(load_balancer(), POOL, full=True)
+    message = f'Failed to allocate IP for "default/web": {problem}'
     assert events(failed.plan) == [("Warning", "AllocationFailed", message)]
-    repeated = allocate(service(), POOL, full=True, reported=problem)
+    repeated = allocate(load_balancer(), POOL, full=True, reported=problem)
     assert repeated == Outcome(Plan(again_s=30), problem)
 
 
@@ -118,12 +116,16 @@ def test_the_cluster_files_pool_is_used_with_a_warning_where_metallb_would_wait(
     marks = {FALLBACK_REASON: "pool main has autoAssign: false"}
     ensured = ["EnsuringLoadBalancer", "EnsuredLoadBalancer"]
     first = ["10.9.0.1"]
-    assert summary(allocate(service(), manual)) == (first, marks, [*ensured, "FallbackPoolUsed"])
-    assert summary(allocate(service(*first), manual)) == (first, marks, ["FallbackPoolUsed"])
-    assert allocate(service(*first, annotations=marks), manual) == Outcome()
-    named = service(annotations={"metallb.io/address-pool": "gold"})
+    assert summary(allocate(load_balancer(), manual)) == (
+        first,
+        marks,
+        [*ensured, "FallbackPoolUsed"],
+    )
+    assert summary(allocate(load_balancer(*first), manual)) == (first, marks, ["FallbackPoolUsed"])
+    assert allocate(load_balancer(*first, annotations=marks), manual) == Outcome()
+    named = load_balancer(annotations={"metallb.io/address-pool": "gold"})
     assert summary(allocate(named)) == (first, None, [*ensured, "UnknownAddressPool"])
-    invalid = service(*first, loadBalancerIP="192.0.2.1")
+    invalid = load_balancer(*first, loadBalancerIP="192.0.2.1")
     assert summary(allocate(invalid)) == (None, None, ["SyncLoadBalancerFailed"])
 
 
@@ -157,7 +159,7 @@ def on(*names: str) -> Object:
 
 
 def statuses(state: Cluster, serving: str = "a", **spec: Any) -> list[ProtocolStatus]:
-    return decide(service(ADDRESS, **spec), set(serving), state)
+    return decide(load_balancer(ADDRESS, **spec), set(serving), state)
 
 
 def results(state: Cluster, serving: str = "a", **spec: Any) -> list[tuple[str, str]]:
@@ -165,7 +167,7 @@ def results(state: Cluster, serving: str = "a", **spec: Any) -> list[tuple[str, 
 
 
 def ranking(state: Cluster) -> list[tuple[str, list[str]]]:
-    return list(ranking_of(service(ADDRESS), SLICES, state).items())
+    return list(ranking_of(load_balancer(ADDRESS), SLICES, state).items())
 
 
 def test_a_candidate_has_its_nodes_address_readiness_and_speaker() -> None:
@@ -210,7 +212,7 @@ def test_each_obstacle_before_the_election_has_its_reason() -> None:
         ]
     unusable = f"{NO_ARP}: every node with a ready endpoint is not ready or labeled {EXCLUDED}"
     assert results(cluster(L2), "x", externalTrafficPolicy="Local") == [("NoNodes", unusable)]
-    assert decide(service("192.0.2.1"), {"a"}, cluster(L2)) == []
+    assert decide(load_balancer("192.0.2.1"), {"a"}, cluster(L2)) == []
 
 
 def test_selected_nodes_are_ranked_by_their_weights_and_then_by_their_hashes() -> None:
@@ -238,7 +240,7 @@ def test_a_missing_interface_is_reported_for_the_node_that_would_have_answered()
         f'the interfaces specified by LB IP "{ADDRESS}" doesn\'t exist in assigned node '
         f'"{SECOND}" with protocol "layer2"'
     )
-    plan = plan_announcement(service(ADDRESS), SLICES, cluster(wrong), NOW)
+    plan = plan_announcement(load_balancer(ADDRESS), SLICES, cluster(wrong), NOW)
     assert events(plan) == [("Warning", "announceFailed", message)]
     [status] = statuses(cluster(metallb("L2Advertisement", nodeSelectors=[on("x")])))
     why = "every node is unselected or not ready, or has no selected interface"
@@ -335,7 +337,7 @@ def test_an_unknown_community_stops_only_the_advertisement_that_names_it() -> No
 
 
 def test_the_condition_joins_all_protocols_and_only_a_new_owner_has_an_event() -> None:
-    subject = service(ADDRESS)
+    subject = load_balancer(ADDRESS)
     subject["status"]["conditions"] = [condition("Foreign")]
     assigned = f'announcing from node "{FIRST}" with protocol "layer2"'
 

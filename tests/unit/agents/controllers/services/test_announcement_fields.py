@@ -22,6 +22,7 @@ from podwire.emulator.kube.client.announcements import (
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import Prefix
+from tests.support.builders import load_balancer
 
 Object = dict[str, Any]
 POOL = Prefix.parse("172.17.7.128/25")
@@ -35,14 +36,6 @@ SETTING = "serviceLoadBalancerIPs"
 ELECTED = f'announcing from node "{FIRST}" with protocol "layer2"'
 NO_ROUTE = "no node announces a route"
 ADD_POOL = f"the pod network has the routers' sessions; add the pool to {SETTING}"
-
-
-def service() -> Object:
-    return {
-        "metadata": {"name": "web", "namespace": "default", "uid": "u", "resourceVersion": "7"},
-        "spec": {"type": "LoadBalancer"},
-        "status": {"loadBalancer": {"ingress": [{"ip": ADDRESS}]}},
-    }
 
 
 def cluster(
@@ -144,7 +137,7 @@ CASES = {
 def test_the_annotation_and_an_earlier_releases_message_give_the_same_facts(
     among: Cluster, message: str, facts: Announcement
 ) -> None:
-    annotated = reconciled(service(), among)
+    annotated = reconciled(load_balancer(ADDRESS), among)
     assert announced_condition(annotated)["message"] == message
     assert announcement_of(annotated) == facts
     assert announcement_of(without_annotations(annotated)) == facts
@@ -154,7 +147,7 @@ def test_the_annotation_and_an_earlier_releases_message_give_the_same_facts(
 
 def test_the_facts_do_not_depend_on_the_wording_of_the_message() -> None:
     facts = Announcement("b", ("eth1", "eth2"), "c", "none on d", uses_bgp=True, pool_setting="e")
-    annotated = reconciled(service(), cluster(l2={}))
+    annotated = reconciled(load_balancer(ADDRESS), cluster(l2={}))
     annotated["status"]["conditions"][0]["message"] = "other words"
     annotated["metadata"]["annotations"][ANNOUNCEMENT] = facts.annotation("other words")
     assert announcement_of(annotated) == facts
@@ -162,7 +155,7 @@ def test_the_facts_do_not_depend_on_the_wording_of_the_message() -> None:
 
 def test_a_service_of_an_earlier_release_gets_the_annotation_and_nothing_else() -> None:
     among = cluster(l2={})
-    annotated = reconciled(service(), among, now=0)
+    annotated = reconciled(load_balancer(ADDRESS), among, now=0)
     stored = without_annotations(annotated)
     assert len(plan_announcement(stored, SLICES, among, 3600).actions) == 1
     assert reconciled(stored, among, now=3600) == annotated
@@ -175,7 +168,7 @@ def test_a_service_of_an_earlier_release_gets_the_annotation_and_nothing_else() 
 )
 def test_a_copied_or_damaged_annotation_is_ignored_and_repaired(annotation: str) -> None:
     among = cluster(l2={})
-    annotated = reconciled(service(), among)
+    annotated = reconciled(load_balancer(ADDRESS), among)
     edited = copy.deepcopy(annotated)
     edited["metadata"]["annotations"][ANNOUNCEMENT] = annotation
     assert announcement_of(edited) == Announcement(node=FIRST)
@@ -183,7 +176,7 @@ def test_a_copied_or_damaged_annotation_is_ignored_and_repaired(annotation: str)
 
 
 def test_an_annotation_without_a_condition_appoints_no_node() -> None:
-    exported = reconciled(service(), cluster(l2={}))
+    exported = reconciled(load_balancer(ADDRESS), cluster(l2={}))
     assert json.loads(exported["metadata"]["annotations"][ANNOUNCEMENT])["node"] == FIRST
     del exported["status"]
     assert announcement_of(exported) == Announcement()
@@ -191,7 +184,7 @@ def test_an_annotation_without_a_condition_appoints_no_node() -> None:
 
 def test_the_annotation_is_removed_with_the_condition() -> None:
     among = cluster(l2={})
-    annotated = reconciled(service(), among)
+    annotated = reconciled(load_balancer(ADDRESS), among)
     annotated["metadata"]["annotations"]["owner"] = "shop"
     annotated["spec"]["type"] = "ClusterIP"
     after = reconciled(annotated, among)

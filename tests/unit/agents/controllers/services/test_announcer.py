@@ -22,6 +22,7 @@ from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.kube.metallb.roster import owners
 from podwire.emulator.net.addr import Prefix
+from tests.support.builders import load_balancer
 
 POOL = Prefix.parse("172.17.7.128/25")
 ADDRESS = "172.17.7.129"
@@ -30,14 +31,6 @@ FIRST, SECOND, THIRD = sorted(
     NODES, key=lambda name: hashlib.sha256(f"{name}#{ADDRESS}".encode()).hexdigest()
 )
 FOREIGN = {"type": "Foreign", "status": "True"}
-
-
-def service(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
-    return {
-        "metadata": {"name": "web", "namespace": "default", "uid": "u", "resourceVersion": "7"},
-        "spec": {"type": "LoadBalancer", **spec},
-        "status": {"loadBalancer": {"ingress": [{"ip": address}]}, "conditions": [FOREIGN]},
-    }
 
 
 def reconcile(obj: dict[str, Any], nodes: frozenset[str] = NODES, **pods: dict[str, bool]) -> Plan:
@@ -53,7 +46,7 @@ def reconcile(obj: dict[str, Any], nodes: frozenset[str] = NODES, **pods: dict[s
 
 
 def test_the_smallest_hash_wins_and_the_next_takes_over() -> None:
-    obj, pods = service(), {THIRD: {"ready": True}}
+    obj, pods = load_balancer(ADDRESS), {THIRD: {"ready": True}}
     (event,) = [each for each in reconcile(obj, **pods).actions if isinstance(each, Emit)]
     assert event.message == f'announcing from node "{FIRST}" with protocol "layer2"'
     assert announcing_node(obj) == FIRST
@@ -69,24 +62,24 @@ def test_the_smallest_hash_wins_and_the_next_takes_over() -> None:
 def test_a_local_service_needs_an_endpoint_on_the_node(
     conditions: dict[str, bool], owner: str
 ) -> None:
-    obj = service(externalTrafficPolicy="Local")
+    obj = load_balancer(ADDRESS, externalTrafficPolicy="Local")
     reconcile(obj, **{SECOND: conditions, THIRD: {"ready": True}})
     assert announcing_node(obj) == owner
 
 
 def test_the_condition_explains_why_no_node_announces() -> None:
-    obj = service()
+    obj = load_balancer(ADDRESS)
     reconcile(obj, a={"ready": True})
     reconcile(obj, a={"ready": False})
-    assert (announcing_node(obj), obj["status"]["conditions"][1]["reason"]) == ("", "NoEndpoints")
+    assert (announcing_node(obj), obj["status"]["conditions"][0]["reason"]) == ("", "NoEndpoints")
     reconcile(obj, frozenset(), a={"ready": True})
-    assert (announcing_node(obj), obj["status"]["conditions"][1]["reason"]) == ("", "NoNodes")
+    assert (announcing_node(obj), obj["status"]["conditions"][0]["reason"]) == ("", "NoNodes")
 
 
 def test_with_bgp_the_condition_names_all_speakers_and_no_node_answers_arp() -> None:
     config = read_config((), Defaults(POOL, "bgp"))
     slices = [{"endpoints": [{"nodeName": "a"}, {"nodeName": "c"}]}]
-    obj = service(externalTrafficPolicy="Local")
+    obj = load_balancer(ADDRESS, externalTrafficPolicy="Local")
     silent = "no node announces a route: no selected node has an established BGP session"
     for has_routers, peers, status, message in (
         (True, (), "False", f"{silent}; see podwire diagnose"),
@@ -98,7 +91,7 @@ def test_with_bgp_the_condition_names_all_speakers_and_no_node_answers_arp() -> 
         )
         (patch,) = plan_announcement(obj, slices, cluster, 0).actions
         assert isinstance(patch, Patch)
-        condition = patch.body["status"]["conditions"][1]
+        condition = patch.body["status"]["conditions"][0]
         assert (condition["status"], condition["message"]) == (status, message)
         assert announcing_node(patch.body) == ""
 
@@ -135,9 +128,10 @@ def test_only_speakers_that_can_start_replace_the_built_in_ones(
 
 
 def test_other_services_are_not_announced() -> None:
-    assert reconcile(service("1.2.3.4"), a={}) == Plan()
-    assert reconcile(service(loadBalancerClass="example.org/lb"), a={}) == Plan()
-    obj = service()
+    assert reconcile(load_balancer("1.2.3.4"), a={}) == Plan()
+    assert reconcile(load_balancer(ADDRESS, loadBalancerClass="example.org/lb"), a={}) == Plan()
+    obj = load_balancer(ADDRESS)
+    obj["status"]["conditions"] = [FOREIGN]
     reconcile(obj, a={})
     obj["spec"]["type"] = "ClusterIP"
     reconcile(obj, a={})

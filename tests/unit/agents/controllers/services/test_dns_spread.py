@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 from typing import Any
 
 import pytest
 
 from podwire.agents.controllers.dnsspread.core import Snapshot, is_spread, pod_to_move
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 
@@ -21,16 +23,14 @@ def node(name: str, ready: bool = True, pods: int = 9, cpu: str = "2", **spec: A
     return {"metadata": {"name": name}, "spec": spec, "status": status}
 
 
-def pod(name: str, on: str = "a", ready: bool = True, app: str = "coredns", **meta: Any) -> Object:
-    metadata = {
-        "name": name,
-        "uid": name,
-        "namespace": "kube-system",
-        "labels": {"pod-template-hash": "5d", "app": app},
-        "ownerReferences": [{"name": f"{app}-5d", "uid": app, "controller": True}],
-    }
-    spec = {"nodeName": on, "containers": [{"resources": {"requests": {"cpu": "100m"}}}]}
-    return {"metadata": metadata | meta, "spec": spec, "status": conditions(ready)}
+dns_pod = partial(
+    running_pod,
+    node="a",
+    namespace="kube-system",
+    labels={"pod-template-hash": "5d", "app": "coredns"},
+    owner="coredns-5d",
+    cpu="100m",
+)
 
 
 def budget(app: str, allowed: int) -> Object:
@@ -41,8 +41,8 @@ def budget(app: str, allowed: int) -> Object:
     }
 
 
-BOTH = [pod("one"), pod("two")]
-UNREADY = [pod("one", ready=False), pod("two", ready=False)]
+BOTH = [dns_pod("one"), dns_pod("two")]
+UNREADY = [dns_pod("one", ready=False), dns_pod("two", ready=False)]
 CLUSTER = Snapshot({"metadata": {"generation": 1}}, BOTH, [node("a"), node("b")])
 
 
@@ -63,13 +63,13 @@ def moved(*deleted: str, **changes: Any) -> str | None:
     ],
 )
 def test_a_pod_moves_only_if_the_scheduler_would_choose_another_node(other: Object) -> None:
-    pods = [*BOTH, pod("web", on="b", app="web")]
+    pods = [*BOTH, running_pod("web", "b", cpu="100m", owner="web")]
     assert moved(pods=pods, nodes=[node("a"), other]) is None
     assert moved(pods=pods, nodes=[node("a"), node("b")]) == "one"
 
 
 def test_finished_pods_take_no_room() -> None:
-    done = pod("job", on="b", app="job") | {"status": {"phase": "Succeeded"}}
+    done = running_pod("job", "b", cpu="100m", owner="job-5d") | {"status": {"phase": "Succeeded"}}
     assert moved(pods=[*BOTH, done], nodes=[node("a"), node("b", pods=1)]) == "one"
 
 
@@ -83,15 +83,15 @@ def test_the_pod_that_serves_stays() -> None:
 @pytest.mark.parametrize(
     "second",
     [
-        pod("two", on=""),
-        pod("two", on="b", ready=False),
-        pod("two", deletionTimestamp="2026-01-01T00:00:00Z"),
-        pod("two", namespace="default"),
-        pod("two", ownerReferences=[]),
+        dns_pod("two", node=""),
+        dns_pod("two", node="b", ready=False),
+        dns_pod("two", metadata={"deletionTimestamp": "2026-01-01T00:00:00Z"}),
+        dns_pod("two", namespace="default"),
+        dns_pod("two", owner=""),
     ],
 )
 def test_only_two_replicas_on_one_node_are_separated(second: Object) -> None:
-    assert moved(pods=[pod("one"), second], nodes=[node(name) for name in "abc"]) is None
+    assert moved(pods=[dns_pod("one"), second], nodes=[node(name) for name in "abc"]) is None
 
 
 def test_the_users_decisions_are_respected() -> None:
@@ -109,9 +109,9 @@ def test_deletions_are_limited_and_wait_for_the_cache() -> None:
 
 def test_dns_is_spread_when_two_nodes_serve() -> None:
     assert not is_spread(BOTH)
-    assert not is_spread([pod("one"), pod("two", on="b", ready=False)])
-    assert is_spread([pod("one"), pod("two", on="b")])
+    assert not is_spread([dns_pod("one"), dns_pod("two", node="b", ready=False)])
+    assert is_spread([dns_pod("one"), dns_pod("two", node="b")])
 
 
 def test_pods_that_wait_for_the_scheduler_are_not_deleted() -> None:
-    assert moved(pods=[pod(name, on="", ready=False) for name in ("one", "two")]) is None
+    assert moved(pods=[dns_pod(name, node="", ready=False) for name in ("one", "two")]) is None

@@ -14,27 +14,15 @@ from podwire.agents.controllers.endpoints.core import plan_endpoints
 from podwire.agents.controllers.endpointslice.core.slices import MAX_ENDPOINTS, plan_slices
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
 from podwire.emulator.kube.apimachinery.patch import mergepatch
+from tests.support.builders import running_pod, stored_service
 
 Object = dict[str, Any]
 
 
-def service(**spec: Any) -> Object:
-    base = {"selector": {"app": "web"}, "ports": [{"port": 80, "protocol": "TCP"}]}
-    meta = {"name": "web", "namespace": "default", "uid": "s", "labels": {"app": "web"}}
-    return {"metadata": meta, "spec": {**base, **spec}}
-
-
-def pod(number: int, *, ready: bool = True, port: int = 80, **meta: Any) -> Object:
+def backend(number: int, *, ready: bool = True, port: int = 80, **metadata: Any) -> Object:
+    ip = f"10.244.{number // 200}.{number % 200 + 2}"
     container = {"ports": [{"containerPort": port, "name": "http"}]}
-    return {
-        "metadata": {"name": f"p{number}", "namespace": "default", "uid": f"u{number}", **meta},
-        "spec": {"nodeName": "node-0", "containers": [container]},
-        "status": {
-            "phase": "Running",
-            "podIP": f"10.244.{number // 200}.{number % 200 + 2}",
-            "conditions": [{"type": "Ready", "status": str(ready)}],
-        },
-    }
+    return running_pod(f"p{number}", ip=ip, ready=ready, container=container, metadata=metadata)
 
 
 def subsets(plan: Plan) -> Any:
@@ -46,7 +34,7 @@ def subsets(plan: Plan) -> Any:
 
 
 def test_ready_and_unready_addresses_are_listed_separately_and_sorted() -> None:
-    plan = plan_endpoints(service(), [pod(9), pod(1, ready=False), pod(0)], None)
+    plan = plan_endpoints(stored_service(), [backend(9), backend(1, ready=False), backend(0)], None)
     (subset,) = subsets(plan)
     assert [a["ip"] for a in subset["addresses"]] == ["10.244.0.2", "10.244.0.11"]
     assert [a["ip"] for a in subset["notReadyAddresses"]] == ["10.244.0.3"]
@@ -55,11 +43,11 @@ def test_ready_and_unready_addresses_are_listed_separately_and_sorted() -> None:
 
 
 def test_endpoints_that_fit_are_left_alone() -> None:
-    pods = [pod(0), pod(1)]
-    (create,) = plan_endpoints(service(), pods, None).actions
+    pods = [backend(0), backend(1)]
+    (create,) = plan_endpoints(stored_service(), pods, None).actions
     assert isinstance(create, Create)
-    assert plan_endpoints(service(), pods, create.obj) == Plan()
-    assert subsets(plan_endpoints(service(), [], create.obj)) is None
+    assert plan_endpoints(stored_service(), pods, create.obj) == Plan()
+    assert subsets(plan_endpoints(stored_service(), [], create.obj)) is None
 
 
 @pytest.mark.parametrize(
@@ -71,20 +59,20 @@ def test_endpoints_that_fit_are_left_alone() -> None:
     ],
 )
 def test_finished_terminating_and_addressless_pods_are_not_endpoints(gone: Object) -> None:
-    assert subsets(plan_endpoints(service(), [{**pod(0), **gone}], None)) == []
+    assert subsets(plan_endpoints(stored_service(), [{**backend(0), **gone}], None)) == []
 
 
 def test_services_without_a_selector_are_not_managed() -> None:
-    assert plan_endpoints(service(selector=None), [pod(0)], None) == Plan()
-    assert plan_endpoints(service(type="ExternalName"), [pod(0)], None) == Plan()
+    assert plan_endpoints(stored_service(selector=None), [backend(0)], None) == Plan()
+    assert plan_endpoints(stored_service(type="ExternalName"), [backend(0)], None) == Plan()
     current = {"metadata": {"name": "web", "namespace": "default"}}
     (delete,) = plan_endpoints(None, [], current).actions
     assert isinstance(delete, Delete)
 
 
 def test_a_named_port_is_what_each_pod_calls_it() -> None:
-    named = service(ports=[{"port": 80, "targetPort": "http", "name": "web"}])
-    found = subsets(plan_endpoints(named, [pod(0, port=8080), pod(1, port=9090)], None))
+    named = stored_service(ports=[{"port": 80, "targetPort": "http", "name": "web"}])
+    found = subsets(plan_endpoints(named, [backend(0, port=8080), backend(1, port=9090)], None))
     assert [(s["ports"][0]["port"], s["addresses"][0]["ip"]) for s in found] == [
         (8080, "10.244.0.2"),
         (9090, "10.244.0.3"),
@@ -93,7 +81,9 @@ def test_a_named_port_is_what_each_pod_calls_it() -> None:
 
 def test_unready_pods_can_be_published() -> None:
     (subset,) = subsets(
-        plan_endpoints(service(publishNotReadyAddresses=True), [pod(0, ready=False)], None)
+        plan_endpoints(
+            stored_service(publishNotReadyAddresses=True), [backend(0, ready=False)], None
+        )
     )
     assert "notReadyAddresses" not in subset
 
@@ -118,8 +108,10 @@ def addresses(slices: list[Object]) -> list[str]:
 
 
 def test_a_slice_reports_pod_conditions() -> None:
-    pods = [pod(0), pod(1, ready=False), pod(2, deletionTimestamp="now")]
-    (piece,) = store(plan_slices(service(), pods, [], random.Random(1)), [])
+    pods = [backend(0), backend(1, ready=False), backend(2, deletionTimestamp="now")]
+    (piece,) = store(
+        plan_slices(stored_service(labels={"app": "web"}), pods, [], random.Random(1)), []
+    )
     assert [e["conditions"] for e in piece["endpoints"]] == [
         {"ready": True, "serving": True, "terminating": False},
         {"ready": False, "serving": False, "terminating": False},
@@ -136,11 +128,11 @@ def test_a_slice_reports_pod_conditions() -> None:
 
 def test_a_service_without_pods_keeps_one_empty_slice() -> None:
     rng = random.Random(1)
-    current = store(plan_slices(service(), [], [], rng), [])
+    current = store(plan_slices(stored_service(), [], [], rng), [])
     assert addresses(current) == []
     assert len(current) == 1
-    assert plan_slices(service(), [], current, rng) == Plan()
-    filled = store(plan_slices(service(), [pod(0)], current, rng), current)
+    assert plan_slices(stored_service(), [], current, rng) == Plan()
+    filled = store(plan_slices(stored_service(), [backend(0)], current, rng), current)
     assert [p["metadata"]["name"] for p in filled] == [current[0]["metadata"]["name"]]
 
 
@@ -160,88 +152,88 @@ def test_slices_hold_each_pod_once_and_never_too_many(steps: list[set[int]], see
     rng = random.Random(seed)
     current: list[Object] = []
     for numbers in steps:
-        pods = [pod(number) for number in sorted(numbers)]
-        current = store(plan_slices(service(), pods, current, rng), current)
+        pods = [backend(number) for number in sorted(numbers)]
+        current = store(plan_slices(stored_service(), pods, current, rng), current)
         assert addresses(current) == sorted(p["status"]["podIP"] for p in pods)
         assert all(len(piece["endpoints"]) <= MAX_ENDPOINTS for piece in current)
         assert all(piece["endpoints"] for piece in current) or (not pods and len(current) == 1)
-        assert plan_slices(service(), pods, current, rng) == Plan()
+        assert plan_slices(stored_service(), pods, current, rng) == Plan()
 
 
 def test_one_pod_less_changes_one_slice_only() -> None:
     rng = random.Random(1)
-    pods = [pod(number) for number in range(250)]
-    current = store(plan_slices(service(), pods, [], rng), [])
+    pods = [backend(number) for number in range(250)]
+    current = store(plan_slices(stored_service(), pods, [], rng), [])
     assert sorted(len(piece["endpoints"]) for piece in current) == [50, 100, 100]
-    plan = plan_slices(service(), pods[1:], current, rng)
+    plan = plan_slices(stored_service(), pods[1:], current, rng)
     assert len(plan.actions) == 1
 
 
 def test_slices_follow_the_services_labels_but_for_the_controllers_own() -> None:
     rng = random.Random(1)
-    headless = service(clusterIP="None")
-    current = store(plan_slices(headless, [pod(0)], [], rng), [])
+    headless = stored_service(clusterIP="None")
+    current = store(plan_slices(headless, [backend(0)], [], rng), [])
     assert current[0]["metadata"]["labels"]["service.kubernetes.io/headless"] == ""
     # The headless label is computed for the slice; it is not copied from the Service.
-    renamed = service()
+    renamed = stored_service()
     renamed["metadata"]["labels"] = {"tier": "front", "service.kubernetes.io/headless": ""}
-    (changed,) = store(plan_slices(renamed, [pod(0)], current, rng), current)
+    (changed,) = store(plan_slices(renamed, [backend(0)], current, rng), current)
     assert changed["metadata"]["labels"] == {
         "tier": "front",
         "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
         "kubernetes.io/service-name": "web",
     }
-    assert plan_slices(renamed, [pod(0)], [changed], rng) == Plan()
+    assert plan_slices(renamed, [backend(0)], [changed], rng) == Plan()
 
 
 def test_a_slice_being_deleted_holds_nothing_any_more() -> None:
     rng = random.Random(1)
-    (piece,) = store(plan_slices(service(), [pod(0)], [], rng), [])
+    (piece,) = store(plan_slices(stored_service(), [backend(0)], [], rng), [])
     piece["metadata"]["deletionTimestamp"] = "now"
-    (action,) = plan_slices(service(), [pod(0)], [piece], rng).actions
+    (action,) = plan_slices(stored_service(), [backend(0)], [piece], rng).actions
     assert isinstance(action, Create)
     assert addresses([action.obj]) == ["10.244.0.2"]
 
 
 def test_a_named_port_is_that_of_its_protocol() -> None:
     ports = [{"port": 53, "targetPort": "http", "name": "u", "protocol": "UDP"}]
-    both = pod(0)
+    both = backend(0)
     both["spec"]["containers"][0]["ports"].append(
         {"containerPort": 5353, "name": "http", "protocol": "UDP"}
     )
-    (subset,) = subsets(plan_endpoints(service(ports=ports), [both], None))
+    (subset,) = subsets(plan_endpoints(stored_service(ports=ports), [both], None))
     assert subset["ports"] == [{"name": "u", "port": 5353, "protocol": "UDP"}]
-    assert subsets(plan_endpoints(service(ports=ports), [pod(0)], None)) == []
+    assert subsets(plan_endpoints(stored_service(ports=ports), [backend(0)], None)) == []
 
 
 def test_a_pod_has_a_name_only_in_its_own_subdomain() -> None:
-    own, other = pod(0), pod(1)
+    own, other = backend(0), backend(1)
     own["spec"] |= {"hostname": "first", "subdomain": "web"}
     other["spec"] |= {"hostname": "second", "subdomain": "elsewhere"}
-    (subset,) = subsets(plan_endpoints(service(), [own, other], None))
+    (subset,) = subsets(plan_endpoints(stored_service(), [own, other], None))
     assert [a.get("hostname") for a in subset["addresses"]] == ["first", None]
 
 
 def test_endpoints_over_capacity_are_truncated_ready_first_and_annotated() -> None:
-    many = [pod(number, ready=number >= 10) for number in range(1005)]
-    (create,) = plan_endpoints(service(), many, None).actions
+    many = [backend(number, ready=number >= 10) for number in range(1005)]
+    (create,) = plan_endpoints(stored_service(), many, None).actions
     assert isinstance(create, Create)
     (subset,) = create.obj["subsets"]
     assert (len(subset["addresses"]), len(subset["notReadyAddresses"])) == (995, 5)
     mark = "endpoints.kubernetes.io/over-capacity"
     assert create.obj["metadata"]["annotations"] == {mark: "truncated"}
-    assert plan_endpoints(service(), many, create.obj) == Plan()
-    (patch,) = plan_endpoints(service(), many[:1000], create.obj).actions
+    assert plan_endpoints(stored_service(), many, create.obj) == Plan()
+    (patch,) = plan_endpoints(stored_service(), many[:1000], create.obj).actions
     assert isinstance(patch, Patch)
     assert patch.body["metadata"]["annotations"] == {mark: None}
 
 
 def test_endpoints_follow_the_services_labels() -> None:
-    (create,) = plan_endpoints(service(), [pod(0)], None).actions
+    (create,) = plan_endpoints(stored_service(labels={"app": "web"}), [backend(0)], None).actions
     assert isinstance(create, Create)
-    renamed = service()
+    renamed = stored_service()
     renamed["metadata"]["labels"] = {"tier": "front"}
-    (patch,) = plan_endpoints(renamed, [pod(0)], create.obj).actions
+    (patch,) = plan_endpoints(renamed, [backend(0)], create.obj).actions
     assert isinstance(patch, Patch)
     managed = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
     assert patch.body == {"metadata": {"labels": {"app": None, "tier": "front", **managed}}}
@@ -256,8 +248,8 @@ def test_endpoints_follow_the_services_labels() -> None:
     ],
 )
 def test_endpoints_carry_zone_hints(distribution: str | None, hints: Object | None) -> None:
-    made = service(**({"trafficDistribution": distribution} if distribution else {}))
-    pods = [pod(0), pod(1, ready=False)]
+    made = stored_service(**({"trafficDistribution": distribution} if distribution else {}))
+    pods = [backend(0), backend(1, ready=False)]
     plan = plan_slices(made, pods, [], random.Random(1), zones={"node-0": "a"})
     (create,) = plan.actions
     assert isinstance(create, Create)
@@ -269,10 +261,10 @@ def test_endpoints_carry_zone_hints(distribution: str | None, hints: Object | No
 
 
 def test_endpoints_have_the_first_family_and_slices_have_each() -> None:
-    pods = [pod(0), pod(1), pod(2)]
+    pods = [backend(0), backend(1), backend(2)]
     for each, ip in zip(pods, ("fd00::10", "fd00::9"), strict=False):
         each["status"]["podIPs"] = [{"ip": each["status"]["podIP"]}, {"ip": ip}]
-    dual = service(ipFamilies=["IPv6", "IPv4"])
+    dual = stored_service(ipFamilies=["IPv6", "IPv4"])
     (subset,) = subsets(plan_endpoints(dual, pods, None))
     assert [each["ip"] for each in subset["addresses"]] == ["fd00::9", "fd00::10"]
     slices = store(plan_slices(dual, pods, [], random.Random(1)), [])

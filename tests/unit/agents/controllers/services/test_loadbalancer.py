@@ -15,23 +15,16 @@ from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON, Allocator
 from podwire.emulator.kube.metallb.model import DEFAULT_POOL, Defaults
 from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import Prefix, parse_address
+from tests.support.builders import load_balancer
 
 Object = dict[str, Any]
 POOL = Prefix.parse("172.17.7.128/29")
 
 
-def service(*addresses: str, **spec: Any) -> Object:
-    meta = {"name": "web", "namespace": "default", "uid": "u", "resourceVersion": "7"}
-    found: Object = {"metadata": meta, "spec": {"type": "LoadBalancer", **spec}}
-    if addresses:
-        found["status"] = {"loadBalancer": {"ingress": [{"ip": ip} for ip in addresses]}}
-    return found
-
-
 def outcome(obj: Object, *taken: str, reported: str = "") -> Outcome:
     config = read_config((), Defaults(POOL))
     allocator = Allocator(
-        config, obj, {}, lambda ip: [service(ip)] * (ip in taken), lambda _: False
+        config, obj, {}, lambda ip: [load_balancer(ip)] * (ip in taken), lambda _: False
     )
     return plan_address(allocator, reported)
 
@@ -51,12 +44,12 @@ def said(found: Plan) -> list[str]:
 
 
 def test_the_first_free_address_is_given_and_kept() -> None:
-    found = plan(service(), "172.17.7.129")
+    found = plan(load_balancer(), "172.17.7.129")
     assert given(found) == ("172.17.7.130",)
     assert said(found) == ["Ensuring load balancer", "Ensured load balancer"]
-    assert plan(service("172.17.7.130"), "172.17.7.129") == Plan()
+    assert plan(load_balancer("172.17.7.130"), "172.17.7.129") == Plan()
     # An address that another controller wrote is kept too.
-    assert plan(service("1.2.3.4")) == Plan()
+    assert plan(load_balancer("1.2.3.4")) == Plan()
 
 
 @pytest.mark.parametrize(
@@ -69,7 +62,7 @@ def test_the_first_free_address_is_given_and_kept() -> None:
     ],
 )
 def test_an_unavailable_address_is_reported_once(wanted: str, problem: str) -> None:
-    obj = service(loadBalancerIP=wanted)
+    obj = load_balancer(loadBalancerIP=wanted)
     taken = [f"172.17.7.{number}" for number in range(129, 135)]
     found = plan(obj, *taken)
     (text,) = said(found)
@@ -82,19 +75,21 @@ def test_an_unavailable_address_is_reported_once(wanted: str, problem: str) -> N
 
 
 def test_a_wanted_address_replaces_the_one_it_had() -> None:
-    assert given(plan(service("172.17.7.130", loadBalancerIP="172.17.7.131"))) == ("172.17.7.131",)
+    assert given(plan(load_balancer("172.17.7.130", loadBalancerIP="172.17.7.131"))) == (
+        "172.17.7.131",
+    )
 
 
 def test_metallbs_annotation_requests_an_address() -> None:
-    obj = service("172.17.7.130")
+    obj = load_balancer("172.17.7.130")
     obj["metadata"]["annotations"] = {"metallb.io/loadBalancerIPs": "172.17.7.132"}
     assert given(plan(obj)) == ("172.17.7.132",)
 
 
 def test_other_kinds_of_services_are_left_alone_and_lose_ours() -> None:
-    assert plan(service(loadBalancerClass="other")) == Plan()
-    assert plan(service(type="ClusterIP")) == Plan()
-    assert given(plan(service("172.17.7.130", type="ClusterIP"))) == ()
+    assert plan(load_balancer(loadBalancerClass="other")) == Plan()
+    assert plan(load_balancer(type="ClusterIP")) == Plan()
+    assert given(plan(load_balancer("172.17.7.130", type="ClusterIP"))) == ()
 
 
 RANGES = {4: "10.9.{}.1/32", 6: "fd00:9::{}/128"}
@@ -117,7 +112,7 @@ REQUESTS = st.sampled_from(["", "", "", "172.17.7.133", "10.9.0.1", "192.0.2.1"]
 def test_a_fallback_or_address_change_always_emits_an_event(
     steps: list[tuple[list[Object], Object, str]],
 ) -> None:
-    obj = service()
+    obj = load_balancer()
     for specs, families, requested in steps:
         pools = [
             {
@@ -128,7 +123,7 @@ def test_a_fallback_or_address_change_always_emits_an_event(
             for number, spec in enumerate(specs)
         ]
         config = read_config(pools, Defaults(POOL, pool6=Prefix.parse_any("fd00:1::/120")))
-        obj["spec"] = service(loadBalancerIP=requested, **families)["spec"]
+        obj["spec"] = load_balancer(loadBalancerIP=requested, **families)["spec"]
         allocator = Allocator(config, obj, {}, lambda _: [], lambda _: False)
         annotations = obj["metadata"].setdefault("annotations", {})
         before, old_reason = addresses_of(obj), annotations.get(FALLBACK_REASON)

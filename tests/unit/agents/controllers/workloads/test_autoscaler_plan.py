@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import random
+from functools import partial
 from typing import Any
 
 import pytest
@@ -21,6 +22,7 @@ from podwire.agents.controllers.horizontalpodautoscaler.core.measured import (
 )
 from podwire.agents.controllers.horizontalpodautoscaler.core.plan import Autoscaler, Step
 from podwire.emulator.kube.client.meta import format_time
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -28,15 +30,8 @@ HALF = Goal("cpu", percent=50)
 NORMAL = (0.1, 0.1)
 
 
-def pod(name: str, phase: str = "Running", ready: bool = True, request: str = "200m") -> Object:
-    long_ago = format_time(NOW - 3600)
-    condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": long_ago}
-    resources = {"requests": {"cpu": request}} if request else {}
-    return {
-        "metadata": {"name": name, "namespace": "default"},
-        "spec": {"containers": [{"name": "c", "resources": resources}]},
-        "status": {"phase": phase, "startTime": long_ago, "conditions": [condition]},
-    }
+LONG_AGO = format_time(NOW - 3600)
+replica = partial(running_pod, cpu="200m", since=LONG_AGO, status={"startTime": LONG_AGO})
 
 
 def used(**cores: float) -> dict[str, Sample]:
@@ -48,29 +43,29 @@ def replicas(pods: list[Object], current: int, **cores: float) -> int:
 
 
 def test_replicas_follow_the_use_of_ready_pods() -> None:
-    assert replicas([pod("a")], 1, a=0.5) == 5
-    assert replicas([pod("a"), pod("b")], 2, a=0.1, b=0.1) == 2
-    assert replicas([pod("a"), pod("b")], 2, a=0.11, b=0.1) == 2, "within the tolerance"
-    assert replicas([pod("a"), pod("b")], 2, a=0.02, b=0.02) == 1
+    assert replicas([replica("a")], 1, a=0.5) == 5
+    assert replicas([replica("a"), replica("b")], 2, a=0.1, b=0.1) == 2
+    assert replicas([replica("a"), replica("b")], 2, a=0.11, b=0.1) == 2, "within the tolerance"
+    assert replicas([replica("a"), replica("b")], 2, a=0.02, b=0.02) == 1
 
 
 def test_missing_metrics_are_treated_conservatively() -> None:
-    three = [pod("a"), pod("b"), pod("c")]
+    three = [replica("a"), replica("b"), replica("c")]
     assert replicas(three, 3, a=0.02, b=0.02) == 3, "the third may be busy"
     assert replicas(three, 3, a=0.2, b=0.2) == 4, "the third may be idle"
-    starting = [pod("a"), pod("b", "Pending"), pod("c", "Pending")]
+    starting = [replica("a"), replica("b", phase="Pending"), replica("c", phase="Pending")]
     assert replicas(starting, 3, a=0.3) == 3, "two more come already"
-    with pytest.raises(MetricError, match="missing request for cpu in container c of Pod a"):
-        replicas([pod("a", request="")], 1, a=0.1)
+    with pytest.raises(MetricError, match="missing request for cpu in container main of Pod a"):
+        replicas([replica("a", cpu="")], 1, a=0.1)
 
 
 def test_a_young_pod_counts_once_it_has_been_ready_for_a_while() -> None:
-    young = pod("a")
+    young = replica("a")
     young["status"]["startTime"] = format_time(NOW - 20)
     young["status"]["conditions"][0]["lastTransitionTime"] = format_time(NOW - 5)
     with pytest.raises(MetricError, match="pods might be unready"):
         replicas([young], 1, a=1.0)
-    assert replicas([young, pod("b")], 2, a=1.0, b=0.1) == 2
+    assert replicas([young, replica("b")], 2, a=1.0, b=0.1) == 2
 
 
 def test_rates_and_windows() -> None:
@@ -121,7 +116,7 @@ class LoadedPods:
             for name in names
         ]
         scale = {"spec": {"replicas": self.replicas}, "status": {"replicas": self.replicas}}
-        step = self.autoscaler.evaluate(self.hpa, scale, [*map(pod, names)], metrics, self.now)
+        step = self.autoscaler.evaluate(self.hpa, scale, [*map(replica, names)], metrics, self.now)
         self.hpa["status"] = step.status
         self.reasons += [event.reason for event in step.events]
         if step.replicas is not None:

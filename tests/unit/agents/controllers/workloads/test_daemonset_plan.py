@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from functools import partial
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.emulator.kube.client.meta import format_time
 from podwire.emulator.kube.client.resource import DAEMONSETS, STATEFULSETS
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -40,19 +42,14 @@ def node(name: str, *taints: Object, **labels: str) -> Object:
     return {"metadata": {"name": name, "labels": labels}, "spec": {"taints": [*taints]}}
 
 
-def pod(name: str, on: str, **fields: Any) -> Object:
-    since = format_time(NOW - fields.get("ready_s", 100))
-    ready = {"type": "Ready", "status": str(fields.get("ready", True)), "lastTransitionTime": since}
-    meta: Object = {
-        "name": name,
-        "uid": name,
-        "labels": {"app": "agent", REVISION_HASH: fields.get("hash", "now")},
-        "creationTimestamp": format_time(NOW - fields.get("age_s", 100)),
-    }
-    if fields.get("going"):
-        meta["deletionTimestamp"] = format_time(NOW)
-    status = {"phase": fields.get("phase", "Running"), "conditions": [ready]}
-    return {"metadata": meta, "spec": {"nodeName": on}, "status": status}
+EARLIER = format_time(NOW - 100)
+OUTDATED = {"app": "agent", REVISION_HASH: "before"}
+daemon = partial(
+    running_pod,
+    labels={"app": "agent", REVISION_HASH: "now"},
+    since=EARLIER,
+    metadata={"creationTimestamp": EARLIER},
+)
 
 
 def waiting(name: str, meant_for: str) -> Object:
@@ -71,22 +68,31 @@ def plan(pods: list[Object], ds: Object | None = None, nodes: list[Object] | Non
 
 
 def everywhere(**fields: Any) -> list[Object]:
-    return [pod(f"on-{name}", name, **fields) for name in NODES]
+    return [daemon(f"on-{name}", name, **fields) for name in NODES]
 
 
 def test_each_node_gets_one_pod_and_keeps_the_older_of_two() -> None:
     assert plan([]) == (NODES, [], [])
     assert plan(everywhere()) == ((), [], [])
-    twice = [*everywhere(), pod("newer", "b", age_s=5), waiting("unbound", "c")]
+    twice = [
+        *everywhere(),
+        daemon("newer", "b", metadata={"creationTimestamp": format_time(NOW - 5)}),
+        waiting("unbound", "c"),
+    ]
     assert plan(twice) == ((), ["newer", "unbound"], [])
     assert target_node(waiting("x", "c")) == "c"
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
 def test_a_terminated_pod_is_deleted_before_its_replacement_is_created(phase: str) -> None:
-    pods = [*everywhere()[1:], pod("ended", "a", phase=phase)]
+    pods = [*everywhere()[1:], daemon("ended", "a", phase=phase)]
     assert plan(pods) == ((), ["ended"], ["ended"])
-    assert plan([*everywhere()[1:], pod("leaving", "a", going=True)]) == ((), [], [])
+    assert plan(
+        [
+            *everywhere()[1:],
+            daemon("leaving", "a", metadata={"deletionTimestamp": format_time(NOW)}),
+        ]
+    ) == ((), [], [])
     assert plan(everywhere()[1:]) == (("a",), [], [])
 
 
@@ -98,7 +104,7 @@ def test_nodes_are_chosen_by_name_selector_and_taints() -> None:
     assert plan([], daemon_set({"nodeName": "b"}), [node("a"), node("b")])[0] == ("b",)
     assert plan([], daemon_set({"nodeSelector": {"disk": "hdd"}}), nodes)[0] == ()
     # One that may not start there may stay, but for NoExecute.
-    assert plan([pod(f"on-{n}", n) for n in "abc"], nodes=nodes) == ((), ["on-c"], [])
+    assert plan([daemon(f"on-{n}", n) for n in "abc"], nodes=nodes) == ((), ["on-c"], [])
     # What a node's trouble taints it with keeps no daemon away.
     ill = node("a", *({"key": f"node.kubernetes.io/{word}", "effect": effect} for word, effect in (
         ("not-ready", "NoExecute"), ("unreachable", "NoExecute"), ("unschedulable", "NoSchedule"),
@@ -111,7 +117,7 @@ def test_nodes_are_chosen_by_name_selector_and_taints() -> None:
 
 
 def test_bound_pods_of_a_node_that_is_gone_are_left_to_the_pod_collector() -> None:
-    pods = [*everywhere(), pod("bound", "gone"), waiting("unbound", "gone")]
+    pods = [*everywhere(), daemon("bound", "gone"), waiting("unbound", "gone")]
     assert plan(pods) == ((), ["unbound"], [])
 
 
@@ -125,23 +131,23 @@ def rolling(most: int | str, **spec: Any) -> Object:
     [(1, ["on-a"]), (2, ["on-a", "on-b"]), ("30%", ["on-a", "on-b"]), (0, ["on-a"])],
 )
 def test_a_rolling_update_respects_max_unavailable(most: int | str, goes: list[str]) -> None:
-    assert plan(everywhere(hash="before"), rolling(most))[1] == goes
+    assert plan(everywhere(labels=OUTDATED), rolling(most))[1] == goes
 
 
 def test_unavailable_pods_count_against_an_update() -> None:
-    before = everywhere(hash="before")
-    new = [pod("on-a", "a", ready=False), *before[1:]]
+    before = everywhere(labels=OUTDATED)
+    new = [daemon("on-a", "a", ready=False), *before[1:]]
     assert plan(new, rolling(1))[1] == []
     assert plan(new, rolling(2))[1] == ["on-b"]
-    fresh = [pod("on-a", "a", ready_s=10), *before[1:]]
+    fresh = [daemon("on-a", "a", since=format_time(NOW - 10)), *before[1:]]
     assert plan(fresh, rolling(1, minReadySeconds=30))[1] == []
     assert plan(fresh, rolling(1))[1] == ["on-b"]
     # An old one that is broken goes beyond the budget.
-    broken = [pod("on-a", "a", ready=False, hash="before"), *before[1:]]
+    broken = [daemon("on-a", "a", ready=False, labels=OUTDATED), *before[1:]]
     assert plan(broken, rolling(1))[1] == ["on-a"]
     assert plan(broken, rolling(2))[1] == ["on-a", "on-b"]
     # As does a node whose pod is still going.
-    leaving = [pod("on-a", "a", going=True), *before[1:]]
+    leaving = [daemon("on-a", "a", metadata={"deletionTimestamp": format_time(NOW)}), *before[1:]]
     assert plan(leaving, rolling(1))[1] == []
     # Where a pod is missing, that comes first.
     assert plan(before[1:], rolling(2)) == (("a",), [], [])
@@ -152,10 +158,10 @@ def test_the_status_counts_nodes() -> None:
     taint = {"key": "gpu", "effect": "NoSchedule"}
     nodes = [node("a"), node("b"), node("c"), node("d", taint)]
     pods = [
-        pod("on-a", "a", hash="before"),
-        pod("on-b", "b", ready_s=10),
-        pod("on-d", "d"),
-        pod("ended", "c", phase="Failed"),
+        daemon("on-a", "a", labels=OUTDATED),
+        daemon("on-b", "b", since=format_time(NOW - 10)),
+        daemon("on-d", "d"),
+        daemon("ended", "c", phase="Failed"),
     ]
     status, again_s = daemonset_status(daemon_set(minReadySeconds=30), nodes, pods, "now", NOW)
     assert status == {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import re
+from functools import partial
 from typing import Any
 
 import pytest
@@ -23,6 +24,7 @@ from podwire.agents.controllers.shared.core.template import fnv32a, safe_encode,
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery.patch import mergepatch
 from podwire.emulator.kube.client.meta import format_time
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -228,23 +230,11 @@ def test_scaling_in_the_middle_of_a_rollout_keeps_the_proportions() -> None:
     assert proportional(0, 0, 13, [Size(8, 8, 13), Size(5, 5, 13)]) == (0, 0)
 
 
-def pod(name: str, **fields: Any) -> Object:
-    ready = fields.get("ready", True)
-    since = format_time(NOW - fields.get("ready_s", 100))
-    return {
-        "metadata": {
-            "name": name,
-            "labels": {"app": "web"},
-            "creationTimestamp": format_time(NOW - fields.get("age_s", 100)),
-            **({"annotations": fields["annotations"]} if "annotations" in fields else {}),
-        },
-        "spec": {"nodeName": fields.get("node", "n")} if fields.get("node", "n") else {},
-        "status": {
-            "phase": fields.get("phase", "Running"),
-            "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": since}],
-            "containerStatuses": [{"restartCount": fields.get("restarts", 0)}],
-        },
-    }
+def ago(seconds: float) -> str:
+    return format_time(NOW - seconds)
+
+
+replica = partial(running_pod, app="web", since=ago(100), metadata={"creationTimestamp": ago(100)})
 
 
 @pytest.mark.parametrize(
@@ -254,18 +244,18 @@ def pod(name: str, **fields: Any) -> Object:
         ({"phase": "Pending", "ready": False}, {"ready": False}),
         ({"ready": False}, {}),
         ({"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-1"}}, {}),
-        ({"ready_s": 1}, {"ready_s": 50}),
-        ({"restarts": 3}, {}),
-        ({"age_s": 1}, {"age_s": 50}),
+        ({"since": ago(1)}, {"since": ago(50)}),
+        ({"status": {"containerStatuses": [{"restartCount": 3}]}}, {}),
+        ({"metadata": {"creationTimestamp": ago(1)}}, {}),
     ],
 )
 def test_pods_are_deleted_in_upstreams_order(first: Object, second: Object) -> None:
-    pods = [pod("stays", **second), pod("goes", **first)]
+    pods = [replica("stays", **second), replica("goes", **first)]
     assert [p["metadata"]["name"] for p in plan_replicas(1, pods, []).delete] == ["goes"]
 
 
 def test_of_pods_that_share_a_node_one_goes_first() -> None:
-    pods = [pod("alone", node="a"), pod("twin-1", node="b"), pod("twin-2", node="b")]
+    pods = [replica("alone", node="a"), replica("twin-1", node="b"), replica("twin-2", node="b")]
     assert plan_replicas(2, pods, pods).delete[0]["metadata"]["name"].startswith("twin")
 
 
@@ -274,7 +264,7 @@ def test_a_ready_pod_is_available_only_after_min_ready_seconds() -> None:
         "metadata": {"generation": 2},
         "spec": {"minReadySeconds": 30, "template": {"metadata": {"labels": {"app": "web"}}}},
     }
-    pods = [pod("old", ready_s=100), pod("new", ready_s=10)]
+    pods = [replica("old", since=ago(100)), replica("new", since=ago(10))]
     status, again_s = replicaset_status(rs, pods, "", NOW)
     assert status == {
         "replicas": 2,
@@ -287,13 +277,13 @@ def test_a_ready_pod_is_available_only_after_min_ready_seconds() -> None:
 
 
 def test_pod_creations_and_deletions_per_pass_are_limited() -> None:
-    assert plan_replicas(10_000, [pod("one")]) == (500, ())
-    assert len(plan_replicas(0, [pod(f"p{number}") for number in range(600)]).delete) == 500
+    assert plan_replicas(10_000, [replica("one")]) == (500, ())
+    assert len(plan_replicas(0, [replica(f"p{number}") for number in range(600)]).delete) == 500
 
 
 def test_only_pods_that_still_run_share_a_node() -> None:
-    pods = [pod("alone", node="a"), pod("twin-1", node="b"), pod("twin-2", node="b")]
-    done = [pod(f"done-{number}", node="a", phase="Succeeded") for number in range(3)]
+    pods = [replica("alone", node="a"), replica("twin-1", node="b"), replica("twin-2", node="b")]
+    done = [replica(f"done-{number}", node="a", phase="Succeeded") for number in range(3)]
     assert plan_replicas(2, pods, [*pods, *done]).delete[0]["metadata"]["name"].startswith("twin")
 
 

@@ -18,6 +18,7 @@ from podwire.emulator.kube.apimachinery.policy.disruptions import (
 )
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.meta import format_time
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -28,12 +29,6 @@ def budget(**spec: Any) -> Object:
     return {"metadata": {"name": "web", "namespace": "default", "generation": 1}, "spec": spec}
 
 
-def pod(name: str, ready: bool = True) -> Object:
-    conditions = [{"type": "Ready", "status": str(ready)}]
-    meta = {"name": name, "namespace": "default", "labels": {"app": "web"}}
-    return {"metadata": meta, "spec": {}, "status": {"phase": "Running", "conditions": conditions}}
-
-
 def numbers(wanted: Object, pods: list[Object], scale: int) -> tuple[int, int, int, int]:
     status = plan_budget(wanted, pods, scale, NOW).status
     fields = ("expectedPods", "desiredHealthy", "currentHealthy", "disruptionsAllowed")
@@ -41,7 +36,11 @@ def numbers(wanted: Object, pods: list[Object], scale: int) -> tuple[int, int, i
 
 
 def test_numbers_and_shares() -> None:
-    pods = [pod("a"), pod("b"), pod("c", ready=False)]
+    pods = [
+        running_pod("a", app="web"),
+        running_pod("b", app="web"),
+        running_pod("c", app="web", ready=False),
+    ]
     assert numbers(budget(minAvailable=1), pods, 0) == (3, 1, 2, 1)
     assert numbers(budget(minAvailable="50%"), pods, 5) == (5, 3, 2, 0)
     assert numbers(budget(maxUnavailable=1), pods, 3) == (3, 2, 2, 0)
@@ -51,28 +50,35 @@ def test_numbers_and_shares() -> None:
 
 def test_the_condition_gives_the_reason() -> None:
     wanted = budget(minAvailable=1)
-    status = plan_budget(wanted, [pod("a")], 0, NOW).status
+    status = plan_budget(wanted, [running_pod("a", app="web")], 0, NOW).status
     (condition,) = status["conditions"]
     assert (condition["status"], condition["reason"]) == ("False", "InsufficientPods")
     wanted["status"] = status
-    (later,) = plan_budget(wanted, [pod("a"), pod("b")], 0, NOW + 9).status["conditions"]
+    (later,) = plan_budget(
+        wanted, [running_pod("a", app="web"), running_pod("b", app="web")], 0, NOW + 9
+    ).status["conditions"]
     assert (later["status"], later["lastTransitionTime"]) == ("True", format_time(NOW + 9))
     (failed,) = failed_status(wanted, "no scale", NOW)["conditions"]
     assert (failed["reason"], failed["message"]) == ("SyncFailed", "no scale")
 
 
 def test_selectors() -> None:
-    assert covers(budget(selector={}), pod("a"))
-    assert not covers(budget(selector=None), pod("a"))
-    assert budget_of(pod("a"), [budget(selector={"matchLabels": {"app": "x"}})]) is None
+    assert covers(budget(selector={}), running_pod("a", app="web"))
+    assert not covers(budget(selector=None), running_pod("a", app="web"))
+    assert (
+        budget_of(running_pod("a", app="web"), [budget(selector={"matchLabels": {"app": "x"}})])
+        is None
+    )
     with pytest.raises(StatusError, match="more than one PodDisruptionBudget") as failure:
-        budget_of(pod("a"), [budget(), budget()])
+        budget_of(running_pod("a", app="web"), [budget(), budget()])
     assert failure.value.code == 500
 
 
 def test_an_exhausted_budget_denies_eviction_with_the_upstream_message() -> None:
     wanted = budget(minAvailable=2)
-    wanted["status"] = plan_budget(wanted, [pod("a"), pod("b")], 0, NOW).status
+    wanted["status"] = plan_budget(
+        wanted, [running_pod("a", app="web"), running_pod("b", app="web")], 0, NOW
+    ).status
     with pytest.raises(StatusError) as failure:
         take(wanted, "a", NOW)
     assert (failure.value.code, failure.value.reason) == (429, "TooManyRequests")
@@ -92,12 +98,12 @@ def test_an_exhausted_budget_denies_eviction_with_the_upstream_message() -> None
 
 def test_pods_that_are_not_ready() -> None:
     wanted = budget(minAvailable=2)
-    broken = pod("c", ready=False)
+    broken = running_pod("c", app="web", ready=False)
     wanted["status"] = {"currentHealthy": 1, "desiredHealthy": 2}
     assert not lets_go_unready(wanted, broken)
     wanted["status"]["currentHealthy"] = 2
     assert lets_go_unready(wanted, broken)
-    assert not lets_go_unready(wanted, pod("a"))
+    assert not lets_go_unready(wanted, running_pod("a", app="web"))
     always = budget(minAvailable=2, unhealthyPodEvictionPolicy="AlwaysAllow")
     assert lets_go_unready(always, broken)
     assert needs_no_budget({"metadata": {}, "status": {"phase": "Pending"}})
@@ -105,7 +111,7 @@ def test_pods_that_are_not_ready() -> None:
 
 def test_an_evicted_pod_that_stays_counts_again() -> None:
     wanted = budget(minAvailable=1)
-    pods = [pod("a"), pod("b")]
+    pods = [running_pod("a", app="web"), running_pod("b", app="web")]
     wanted["status"] = plan_budget(wanted, pods, 0, NOW).status
     take(wanted, "a", NOW)
     plan = plan_budget(wanted, pods, 0, NOW + 20)
@@ -122,7 +128,7 @@ def test_concurrent_evictions_never_break_a_budget() -> None:
         size = rng.randint(2, 9)
         least = rng.randint(1, size)
         wanted = budget(minAvailable=least)
-        pods = {f"p{number}": pod(f"p{number}") for number in range(size)}
+        pods = {f"p{number}": running_pod(f"p{number}", app="web") for number in range(size)}
         seen = {**pods}
         now, made = NOW, size
         for _ in range(300):
@@ -133,7 +139,7 @@ def test_concurrent_evictions_never_break_a_budget() -> None:
                 case "watch":
                     seen = {**pods}
                 case "replace" if len(pods) < size:
-                    pods[f"p{made}"] = pod(f"p{made}")
+                    pods[f"p{made}"] = running_pod(f"p{made}", app="web")
                     made += 1
                 case "evict":
                     victim = rng.choice([*pods])

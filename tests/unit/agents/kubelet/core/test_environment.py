@@ -16,6 +16,7 @@ from podwire.agents.kubelet.core.environment import (
     resource_value,
     service_environment,
 )
+from tests.support.builders import service
 from tests.support.cluster.kubelet_values import CONFIG, container, container_spec, pod_spec
 
 STORED = {
@@ -23,13 +24,6 @@ STORED = {
     ("secret", "login"): {"data": {"user": "YWRh"}},
 }
 DEFAULTS = {"HOSTNAME": "host", "HOME": "/root"}
-
-
-def service(name: str, namespace: str = "shop", **spec: Any) -> dict[str, Any]:
-    return {
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"clusterIP": "10.3.0.5", "ports": [{"port": 80}], **spec},
-    }
 
 
 def environment(
@@ -63,7 +57,9 @@ def hosts(env: dict[str, str]) -> dict[str, str]:
 
 def test_the_first_port_of_a_service_is_its_default() -> None:
     ports = [{"port": 80}, {"name": "dns-udp", "port": 53, "protocol": "UDP"}]
-    assert service_environment([service("my-db", clusterIP="fd00::5", ports=ports)], "shop") == {
+    assert service_environment(
+        [service("my-db", namespace="shop", clusterIP="fd00::5", ports=ports)], "shop"
+    ) == {
         "MY_DB_SERVICE_HOST": "fd00::5",
         "MY_DB_SERVICE_PORT": "80",
         "MY_DB_SERVICE_PORT_DNS_UDP": "53",
@@ -81,19 +77,22 @@ def test_the_first_port_of_a_service_is_its_default() -> None:
 
 def test_a_pod_sees_the_api_server_and_with_links_the_services_of_its_namespace() -> None:
     services = (
-        service("headless", clusterIP="None"),
-        service("portless", ports=[]),
-        service("other", "default"),
-        service("kubernetes", "elsewhere", clusterIP="10.3.0.9"),
-        service("kubernetes", "default", clusterIP="10.3.0.1"),
-        service("db"),
+        service("headless", namespace="shop", clusterIP="None"),
+        service("portless", namespace="shop", clusterIP="10.3.0.5", ports=[]),
+        service("other", namespace="default", clusterIP="10.3.0.5"),
+        service("kubernetes", namespace="elsewhere", clusterIP="10.3.0.9"),
+        service("kubernetes", namespace="default", clusterIP="10.3.0.1"),
+        service("db", namespace="shop", clusterIP="10.3.0.5"),
     )
     assert hosts(environment(services=services)) == {"DB": "10.3.0.5", "KUBERNETES": "10.3.0.1"}
     assert hosts(environment(services=services, links=False)) == {"KUBERNETES": "10.3.0.1"}
 
 
 def test_a_service_named_kubernetes_hides_the_api_server_only_with_links() -> None:
-    own, api_server = service("kubernetes"), service("kubernetes", "default", clusterIP="10.3.0.1")
+    own, api_server = (
+        service("kubernetes", namespace="shop", clusterIP="10.3.0.5"),
+        service("kubernetes", namespace="default", clusterIP="10.3.0.1"),
+    )
     for services in ((own, api_server), (api_server, own)):
         assert hosts(environment(services=services)) == {"KUBERNETES": "10.3.0.5"}
         assert hosts(environment(services=services, links=False)) == {"KUBERNETES": "10.3.0.1"}
