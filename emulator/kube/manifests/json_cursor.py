@@ -170,7 +170,9 @@ class JsonCursor:
                 raise self._error("this value has a number that is out of range") from None
             except RecursionError:
                 raise LimitError(TOO_DEEP) from None
-            self._budget.check(_count_values(_without_strings(window)), length)
+            structure = _without_strings(window)
+            self._check_depth(structure)
+            self._budget.check(_count_values(structure), length)
             length *= 2
 
     def _mapping(self, pairs: list[tuple[str, Any]]) -> Object:
