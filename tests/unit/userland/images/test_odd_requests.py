@@ -7,6 +7,7 @@ import json
 
 import pytest
 
+from podwire.emulator.net.aio.stack_http import MAX_HEAD_BYTES
 from tests.support.programs.image_pods import ImagePod, ImagePods, in_virtual_time
 from tests.support.programs.wire_heads import Message, exchange, listening
 
@@ -89,7 +90,8 @@ def test_ambiguous_and_oversized_heads_are_rejected(headers: list[tuple[bytes, b
     async def scenario(pods: ImagePods) -> None:
         pod = await started(pods, "traefik/whoami")
         reader, writer = await pods.client.open_connection(pod.ip, 80)
-        writer.write(request(TARGET, *headers).encode())
+        # One byte more than a head and a line may have: unread data would reset the connection.
+        writer.write(request(TARGET, *headers).encode()[: 2 * MAX_HEAD_BYTES + 1])
         assert await reader.readline() == b"HTTP/1.1 400 Bad Request\r\n"
         writer.transport.abort()
 

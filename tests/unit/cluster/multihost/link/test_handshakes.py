@@ -203,5 +203,5 @@ async def test_a_member_whose_clock_is_behind_accepts_new_certificates(
 async def test_a_link_that_fails_for_the_time_names_the_clocks(tmp_path, monkeypatch):
     shift_clock(monkeypatch, 31)
     async with first_machine(tmp_path) as first:
-        with pytest.raises(Rejected, match="not yet valid; check both hosts' clocks"):
+        with pytest.raises(Rejected, match=r"not yet valid.*; check both hosts' clocks"):
             await first.dial(await first.join())
