@@ -25,6 +25,7 @@ from podwire.etcd.server.services import Services
 from tests.property.apiserver.test_manifests import damaged
 from tests.support.effort import examples
 from tests.support.net.dns_server import CLIENT, KUBERNETES, NOW, NameServer
+from tests.support.strategies import UNICODE
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -113,7 +114,7 @@ def messages(kind: type[Message], depth: int = 3) -> st.SearchStrategy[Message]:
             case FieldDescriptor.CPPTYPE_BOOL:
                 return st.booleans()
             case FieldDescriptor.CPPTYPE_STRING if field.type != FieldDescriptor.TYPE_BYTES:
-                return st.sampled_from(["", "root", "a", "\0"]) | st.text(max_size=4)
+                return st.sampled_from(["", "root", "a", "\0"]) | st.text(UNICODE, max_size=4)
             case FieldDescriptor.CPPTYPE_STRING:
                 return st.sampled_from([b"", b"\0", b"a", b"b", b"\xff"]) | st.binary(max_size=4)
             case FieldDescriptor.CPPTYPE_UINT32 | FieldDescriptor.CPPTYPE_UINT64:

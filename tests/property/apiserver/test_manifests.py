@@ -25,6 +25,7 @@ from podwire.emulator.kube.apimachinery.table import TableOptions, table
 from tests.property.apiserver.test_null_members import SPECS, merged
 from tests.support.effort import examples
 from tests.support.net.proxy_rules import read_slices
+from tests.support.strategies import UNICODE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,7 +41,7 @@ TCP UDP SCTP http web 80 0 -1 10.3.0.10 10.3.0.0/24 ::1 None ClusterIP NodePort 
 Always Never OnFailure 25% 101% 1Gi 100m 1e3 kubernetes.io/hostname In NotIn Exists NoSchedule * */5
 2026-12-20T05:00:00Z 9999-12-31T23:59:59Z registry.k8s.io/pause:3.9 a.b/c
 """
-TEXT: Final = st.sampled_from(WORDS.split()) | st.text(max_size=8)
+TEXT: Final = st.sampled_from(WORDS.split()) | st.text(UNICODE, max_size=8)
 NUMBER: Final = st.integers(-2, 70000) | st.sampled_from([1 << 31, -(1 << 63), 1 << 63, 1 << 70])
 ANYTHING: Final = st.recursive(
     st.none() | st.booleans() | NUMBER | st.floats(allow_nan=False, allow_infinity=False) | TEXT,

@@ -16,6 +16,7 @@ from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
 from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.apimachinery.patch import mergepatch, strategic
 from podwire.emulator.kube.streaming.spdy import SpdyError, SpdyServer
+from tests.support.strategies import UNICODE
 
 names = st.sampled_from(["a", "b", "c", "d"])
 images = st.sampled_from(["x:1", "x:2", "y"])
@@ -28,8 +29,8 @@ pods = st.fixed_dictionaries(
     optional={"metadata": st.fixed_dictionaries({"labels": st.dictionaries(names, images)})},
 )
 values: st.SearchStrategy[Any] = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.text(),
-    lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner),
+    st.none() | st.booleans() | st.integers() | st.text(UNICODE),
+    lambda inner: st.lists(inner) | st.dictionaries(st.text(UNICODE), inner),
     max_leaves=12,
 )
 

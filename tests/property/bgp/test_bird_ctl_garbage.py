@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from podwire.agents.bird.ctl.core.command import Evaluate, ShowRoute, Symbols, parse
 from podwire.agents.bird.ctl.core.expression import evaluate
 from podwire.agents.bird.ctl.core.reply import CommandError, Dialect
+from tests.support.strategies import UNICODE
 
 SYMBOLS = Symbols(("static1", "Mesh"), ("master4", "master6"))
 TEXT = """
@@ -19,7 +20,7 @@ disable enable restart reload in out configure check timeout undo mrt dump table
 WORDS = TEXT.split()
 DIALECTS = st.sampled_from(list(Dialect))
 LINES = st.one_of(
-    st.text(max_size=200),
+    st.text(UNICODE, max_size=200),
     st.lists(st.sampled_from(WORDS), max_size=20).map(" ".join),
     st.lists(st.sampled_from(WORDS), max_size=20).map(lambda words: "eval " + " ".join(words)),
     st.lists(st.sampled_from(WORDS), max_size=20).map(lambda w: "show route where " + " ".join(w)),

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.effort import examples
+from tests.support.strategies import UNICODE
 
 WORDS = """
 10.2.0.0/16 10.0.0.0/0 172.17.4.9 0.0.0.0/32 255.255.255.255/31 1-2 auto flannel calico gossip
@@ -22,7 +23,7 @@ SCALARS = (
     | st.booleans()
     | st.integers(-2, 1 << 70)
     | st.floats()
-    | st.text(max_size=6)
+    | st.text(UNICODE, max_size=6)
     | st.sampled_from(WORDS.split())
 )
 
@@ -71,7 +72,7 @@ K3D = st.fixed_dictionaries(
     {"kind": st.just("Simple"), "apiVersion": st.just("k3d.io/v1alpha5")},
     optional={
         "metadata": SCALARS | around("name", SCALARS),
-        "servers": FEW | st.text(max_size=2),
+        "servers": FEW | st.text(UNICODE, max_size=2),
         "agents": FEW | st.none(),
         "subnet": SCALARS,
         "options": SCALARS | around("k3s k3d", SCALARS | around("extraArgs", SCALARS | LISTS)),

@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.cluster.multihost.link import frames
 from podwire.emulator.cluster.multihost.link.frames import Decoder, Kind
 from podwire.emulator.cluster.multihost.link.identity import prove
+from tests.support.strategies import UNICODE
 
 NUMBERS = st.integers(0, 2**32 - 1)
 FRAMES = st.one_of(
@@ -50,7 +51,7 @@ def test_a_datagram_keeps_its_header_and_payload(header, payload):
     assert (kind, *frames.decode_datagram(body)) == (Kind.DATAGRAM, header, payload)
 
 
-@given(st.text())
+@given(st.text(UNICODE))
 def test_a_peers_reason_is_one_printable_line(text):
     reason, _ = frames.decode_goodbye(frames.pack({"reason": text, "final": True}))
     assert reason.isprintable()

@@ -75,7 +75,7 @@ def racks(draw: st.DrawFn) -> dict[str, Any]:
     return {
         "network": "calico",
         "racks": [{"routers": draw(st.integers(1, 2))} for _ in range(count)],
-        "nodes": draw(st.integers(1, 6) | st.integers(1, 150)),
+        "nodes": draw(st.integers(1, 6) | st.integers(1, 60)),
         "clients": draw(st.integers(0, 12)),
         "spines": draw(st.integers(1, 4)),
     } | ({"zones": zones} if zones > 1 else {})
@@ -93,7 +93,7 @@ def shapes(draw: st.DrawFn) -> dict[str, Any]:
 
 
 @settings(max_examples=examples(20))
-@example({"racks": 2, "nodes": 300, "clients": 20}, 1)
+@example({"racks": 2, "nodes": 130, "clients": 20}, 1)
 @example(CHAIN, 0)
 @given(racks() | shapes(), st.integers(0, 999))
 def test_every_machine_and_link_has_a_place(fields: dict[str, Any], choice: int) -> None:

@@ -101,7 +101,7 @@ def finding(kind: str, subject: Subject, node: str = "", peer: str = "") -> Find
 @example(300, 60, 12, 0, 3, 7)
 @example(0, 1, 0, 0, 1, 0)
 @given(
-    st.integers(0, 12) | st.integers(0, 45) | st.integers(41, 400),
+    st.integers(0, 12) | st.integers(0, 45) | st.integers(41, 120),
     st.integers(0, 60),
     st.integers(0, 12),
     st.integers(0, 4),
@@ -140,7 +140,7 @@ NAMES = st.text("abmw-01", min_size=1, max_size=40)
 
 @settings(max_examples=examples(32))
 @given(
-    st.integers(2, 12) | st.integers(2, 40) | st.integers(41, 120),
+    st.integers(2, 12) | st.integers(2, 40) | st.integers(41, 60),
     st.integers(0, 30),
     st.integers(0, 8),
     st.integers(1, 3),

@@ -15,6 +15,7 @@ from podwire.etcd.core.encoding import gojson, jsonpb
 from podwire.etcd.core.encoding.gojson import GoJsonError, Scanner, UnfinishedError
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.json_api import METHODS
+from tests.support.strategies import UNICODE
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -23,9 +24,11 @@ _plain = st.recursive(
     st.none()
     | st.booleans()
     | st.integers()
-    | st.text()
+    | st.text(UNICODE)
     | st.floats(allow_nan=False, allow_infinity=False),
-    lambda inner: st.lists(inner, max_size=4) | st.dictionaries(st.text(), inner, max_size=4),
+    lambda inner: (
+        st.lists(inner, max_size=4) | st.dictionaries(st.text(UNICODE), inner, max_size=4)
+    ),
     max_leaves=10,
 )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 
 import pytest
@@ -19,15 +20,22 @@ from tests.support.effort import examples
 from tests.support.net.kubeproxy_node import sync_rules
 from tests.support.net.proxy_rules import desired_ruleset, restore_text
 
-keys = st.builds(
-    Key, st.sampled_from(["default", "ns1"]), st.sampled_from("abcdef"), st.sampled_from(["", "p"])
+# There are few keys, so that many Services have endpoints.
+keys = st.sampled_from(
+    [
+        Key("default", "a", ""),
+        Key("default", "a", "p"),
+        Key("default", "b", ""),
+        Key("ns1", "a", ""),
+        Key("ns1", "c", "p"),
+    ]
 )
-addresses = st.integers(1, 250).map(lambda i: f"10.1.0.{i}")
-endpoint_lists = st.lists(
-    st.builds(Endpoint, addresses, st.just(80), st.booleans(), st.booleans(), st.booleans(),
-              st.booleans()),
-    max_size=5, unique_by=str,
-).map(Backends.of)  # fmt: skip
+ENDPOINTS = [
+    Endpoint(f"10.1.0.{host}", 80, *flags)
+    for host in (1, 2, 9, 10, 100, 250)
+    for flags in itertools.product((False, True), repeat=4)
+]
+endpoint_lists = st.lists(st.sampled_from(ENDPOINTS), max_size=4, unique_by=str).map(Backends.of)
 ports = st.builds(
     ServicePort, keys, st.sampled_from(["tcp", "udp", "sctp"]),
     st.integers(1, 250).map(lambda i: f"172.30.0.{i}"), st.integers(1, 65535),
@@ -40,10 +48,10 @@ ports = st.builds(
 )  # fmt: skip
 carried_sets = st.lists(
     ports.filter(lambda port: port.protocol != "sctp"),
-    max_size=4, unique_by=lambda port: (port.key, port.protocol),
+    max_size=3, unique_by=lambda port: (port.key, port.protocol),
 )  # fmt: skip
-service_sets = st.lists(ports, max_size=6, unique_by=lambda port: (port.key, port.protocol))
-endpoint_maps = st.dictionaries(keys, endpoint_lists)
+service_sets = st.lists(ports, max_size=3, unique_by=lambda port: (port.key, port.protocol))
+endpoint_maps = st.dictionaries(keys, endpoint_lists, max_size=4)
 profiles: st.SearchStrategy[ProxyBehavior] = st.sampled_from(
     [ERAS["modern"].kube_proxy, ERAS["2017"].kube_proxy]
 )

@@ -25,6 +25,7 @@ from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from podwire.emulator.net.wire.rewrite import rewrite_bytes
 from tests.support.effort import examples
 from tests.support.net.conntrack import run_conntrack
+from tests.support.strategies import UNICODE
 
 ADDRESSES = st.integers(1, 0xFFFFFFFE)
 PORTS = st.integers(1, 65535)
@@ -223,7 +224,7 @@ comment mark --set --name --mode random nth --probability 0.5 --every --ctstate 
 --comment --mark 0x1/0x2 -c 3 4 --syn --tcp-flags --icmp-type -n -v -x --line-numbers -w -f -i -o
 eth0 --ctexpire --ctorigsrc --reject-with --mask
 """
-WORDS = st.one_of(st.text(max_size=12), st.sampled_from(KNOWN.split()))
+WORDS = st.one_of(st.text(UNICODE, max_size=12), st.sampled_from(KNOWN.split()))
 
 
 @settings(max_examples=examples(300))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
@@ -123,3 +124,4 @@ class BlockMachine(RuleBasedStateMachine):
 
 
 TestBlock = BlockMachine.TestCase
+TestBlock.settings = settings(stateful_step_count=20)

@@ -23,6 +23,7 @@ from podwire.agents.weave.core.gob import (
     Struct,
     encode,
 )
+from tests.support.strategies import UNICODE
 
 
 class Inner(NamedTuple):
@@ -56,7 +57,7 @@ OUTERS = st.builds(
     INNERS,
     st.none() | INNERS,
     st.lists(st.lists(st.integers(0, 2**64 - 1)).map(tuple)).map(tuple),
-    st.none() | st.dictionaries(st.text(), INNERS),
+    st.none() | st.dictionaries(st.text(UNICODE), INNERS),
 )
 
 

@@ -33,9 +33,10 @@ from podwire.agents.gossip.core.streams import (
     emit_stream,
 )
 from tests.support.networks.gossip_compression import compress, compressed_packet, compressed_stream
+from tests.support.strategies import UNICODE
 
 U16, U32 = st.integers(0, 2**16 - 1), st.integers(0, 2**32 - 1)
-NAMES = st.text(max_size=60)
+NAMES = st.text(UNICODE, max_size=60)
 META = st.binary(max_size=512)
 VERSIONS = st.binary(min_size=6, max_size=6)
 FAMILIES = st.sampled_from((0, 4, 6))

@@ -18,20 +18,21 @@ from podwire.agents.weave.core.mesh.routes import Routes
 from podwire.agents.weave.core.mesh.topology import Topology
 from podwire.agents.weave.core.mesh.wire import Wire
 from podwire.emulator.net.wire.sleeve import parse_frames
+from tests.support.strategies import UNICODE
 
 NAMES = st.integers(1, 8)
 U64 = st.integers(0, 2**64 - 1)
 LINKS = st.builds(
     PeerConnection,
     NAMES,
-    st.sampled_from(["10.0.0.1:6783", "10.0.0.2:41234", ""]) | st.text(max_size=20),
+    st.sampled_from(["10.0.0.1:6783", "10.0.0.2:41234", ""]) | st.text(UNICODE, max_size=20),
     st.booleans(),
     st.booleans(),
 )
 RECORDS = st.builds(
     Peer,
     NAMES,
-    st.text(max_size=8),
+    st.text(UNICODE, max_size=8),
     st.integers(1, 3),
     st.integers(0, 5),
     st.none() | st.integers(0, 4095),
@@ -113,7 +114,12 @@ def test_other_parsers_raise_only_mesh_errors(junk: bytes, tag: int) -> None:
             parse(junk)
 
 
-@given(st.text(max_size=30), U64, st.binary(max_size=100), st.none() | st.integers(0, 2**48 - 1))
+@given(
+    st.text(UNICODE, max_size=30),
+    U64,
+    st.binary(max_size=100),
+    st.none() | st.integers(0, 2**48 - 1),
+)
 def test_gossip_round_trips(
     channel: str, sender: int, payload: bytes, destination: int | None
 ) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.userland.shell.changes.journal import journal_of
 from podwire.emulator.userland.shell.changes.sequences import edit_between, reversal
+from tests.support.effort import examples
 from tests.support.programs.changed_machine import ChangedMachine
 
 WORDS = {
@@ -95,16 +95,9 @@ async def check_undo(script: list[str]) -> None:
     assert await machine.state() == first
 
 
-@settings(max_examples=10)
+@settings(max_examples=examples(40))
 @given(scripts)
 def test_undoing_all_changes_restores_the_kernel(script: list[str]) -> None:
-    asyncio.run(check_undo(script))
-
-
-@pytest.mark.thorough
-@settings(max_examples=300)
-@given(scripts)
-def test_undoing_the_changes_of_many_scripts_restores_the_kernel(script: list[str]) -> None:
     asyncio.run(check_undo(script))
 
 

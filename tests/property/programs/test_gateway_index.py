@@ -13,6 +13,7 @@ from podwire.agents.controllers.gateway.core.status import RoutePlanner
 from podwire.emulator.kube.gateway.attachment import Attacher, attach, covers
 from podwire.emulator.kube.gateway.kinds import GATEWAYS
 from podwire.emulator.kube.gateway.matching import Match, Matcher, Request
+from tests.support.effort import examples
 from tests.support.gateway_snapshots import (
     BUILT_IN,
     OTHER,
@@ -139,7 +140,7 @@ def scan(table: Table, request: Request) -> Match | str:
     return max(met, key=lambda each: each[0])[1] if met else reason
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(80))
 @given(RANDOM)
 def test_the_index_finds_what_a_scan_of_all_rules_finds(rng: random.Random) -> None:
     table = draw_table(rng)
@@ -182,7 +183,7 @@ def draw_object(rng: random.Random) -> Object:
     return rng.choices(choices, weights=[4, 4, 3, 3, 3, 1, 1])[0]
 
 
-@settings(max_examples=20)
+@settings(max_examples=examples(32))
 @given(RANDOM)
 def test_tables_and_patches_do_not_depend_on_earlier_snapshots(rng: random.Random) -> None:
     objects = {("Gateway", "default", "edge"): draw_gateway(rng)}

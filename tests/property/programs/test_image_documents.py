@@ -22,6 +22,7 @@ from podwire.emulator.host.oci.core.hosts import parse_hosts
 from podwire.emulator.host.oci.core.logins import helper_for, logins_for, parse_config
 from podwire.emulator.host.oci.core.records import read_record
 from podwire.emulator.host.oci.core.registries import Challenge, complaint
+from tests.support.strategies import UNICODE
 
 MACHINE = "amd64"
 EMPTY = digest_of(b"{}")
@@ -70,7 +71,7 @@ def test_documents_are_parsed_or_rejected(document: Any) -> None:
     assert complaint(500, "Odd", data).startswith("unexpected status: 500 Odd")
 
 
-@given(st.binary(max_size=40) | st.text(max_size=40).map(str.encode))
+@given(st.binary(max_size=40) | st.text(UNICODE, max_size=40).map(str.encode))
 def test_configuration_text_is_parsed_or_rejected(data: bytes) -> None:
     text = data.decode("utf-8", "replace")
     with contextlib.suppress(ImageError):

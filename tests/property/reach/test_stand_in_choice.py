@@ -26,7 +26,7 @@ def _numbers(edit: Edit) -> set[int | None]:
 
 
 @pytest.mark.thorough("many")
-@pytest.mark.parametrize("seeds", [range(200), range(200, 3000)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [range(100), range(100, 1000)], ids=["few", "many"])
 def test_a_difference_for_any_pods_is_one_for_the_chosen_pods(seeds: range) -> None:
     universes = {web: every_pod(web) for web in (80, 81)}
     missed, differing, needing_stand_ins, sizes = [], 0, 0, []

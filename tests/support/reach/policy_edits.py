@@ -215,7 +215,7 @@ def _allowed(
                 if not end.is_exempt:
                     subjects.append(at)
                     isolated.setdefault(at, dict.fromkeys(ports, 0))
-        for rule in spec[direction]:
+        for rule in spec[direction] if subjects else ():
             peers, admitted = rule.get("from") or rule.get("to"), 0
             for at, end in enumerate(ends):
                 if not peers or any(_admits(peer, namespace, end) for peer in peers):

@@ -4,18 +4,32 @@ from __future__ import annotations
 
 import contextlib
 import time
+from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.base import patterns
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
 from tests.support.net.dns_server import NameServer
 from tests.support.programs.nginx_answers import OwnServer, configuration
 from tests.support.programs.shells import run
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
 ENDLESS = r"(a*)*b"
 TEXT = "a" * 40
 SAYS = "takes too long"
+
+
+@pytest.fixture(autouse=True)
+def _short_limit(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Shorten the timer's ticks; ``forget`` makes the next match set it again."""
+    monkeypatch.setattr(patterns, "TICK_S", 0.025)
+    patterns._WATCH.forget()
+    yield
+    patterns._WATCH.forget()
 
 
 @pytest.mark.slow

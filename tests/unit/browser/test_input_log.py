@@ -29,6 +29,7 @@ from podwire.emulator.browser.core.input_log import (
 )
 from podwire.emulator.browser.core.log_format import log_from_json, log_to_json, parse_log
 from podwire.emulator.browser.core.recorder import Recorder, describe
+from tests.support.strategies import UNICODE
 
 ORIGIN = Origin(lesson="dns", lesson_hash="ab", seed=3, podwire="0.4.0", python="3.14")
 # Version 1 of the format, which every later release must read.
@@ -57,8 +58,10 @@ LOG = InputLog(
     Moment(62000, Digest(1, 0xFFFFFFFF)),
 )
 JSON_VALUES = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats() | st.text(),
-    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.text(), inner, max_size=2),
+    st.none() | st.booleans() | st.integers() | st.floats() | st.text(UNICODE),
+    lambda inner: (
+        st.lists(inner, max_size=2) | st.dictionaries(st.text(UNICODE), inner, max_size=2)
+    ),
     max_leaves=3,
 )
 

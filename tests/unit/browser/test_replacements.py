@@ -15,10 +15,13 @@ from hypothesis import strategies as st
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.browser.boot import boot
 from podwire.emulator.browser.replacements import orjson as replacement
+from tests.support.strategies import UNICODE
 
 VALUES = st.recursive(
-    st.none() | st.booleans() | st.integers(-(2**65), 2**65) | st.floats() | st.text(),
-    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(), inner, max_size=3),
+    st.none() | st.booleans() | st.integers(-(2**65), 2**65) | st.floats() | st.text(UNICODE),
+    lambda inner: (
+        st.lists(inner, max_size=3) | st.dictionaries(st.text(UNICODE), inner, max_size=3)
+    ),
     max_leaves=8,
 )
 

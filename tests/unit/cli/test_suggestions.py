@@ -8,12 +8,13 @@ import re
 import string
 
 import pytest
-from hypothesis import assume, example, given
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.cli.main import main
 from podwire.emulator.cli.overview import subcommands
 from podwire.emulator.cli.suggestions import for_unknown_subcommand
+from tests.support.effort import examples
 
 DESTRUCTIVE = (
     *("down", "stop", "crash", "poweroff", "hang", "slow", "cut", "impair", "incident", "reset"),
@@ -49,6 +50,7 @@ def test_no_typo_is_answered_with_a_destructive_subcommand(word):
 
 
 @pytest.mark.parametrize("command", ["images", "nodes", "machines", "kind"])
+@settings(max_examples=examples(32))
 @given(word=typos())
 @example(word="rmi")
 @example(word="remov")

@@ -30,6 +30,7 @@ from tests.support.dumps import (
     service,
     workload,
 )
+from tests.support.effort import examples
 
 HOSTS = st.builds(
     "{}.{}.{}".format,
@@ -43,7 +44,7 @@ def of_kind(blueprint: Blueprint, kind: str) -> dict[str, Object]:
     return {each["metadata"]["name"]: each for each in blueprint.objects if each["kind"] == kind}
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     st.lists(HOSTS, min_size=5, max_size=12, unique=True),
     st.integers(1, 3),

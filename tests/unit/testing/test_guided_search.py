@@ -48,7 +48,7 @@ def test_guided_faults_keep_the_limits_of_random_ones(seed, hits, kinds, focus) 
     assert len(steps) <= max(BUDGETS)
 
 
-@given(SEEDS)
+@pytest.mark.parametrize("seed", range(5))
 def test_a_site_soon_gets_a_crash_of_its_pod_and_then_other_faults(seed: int) -> None:
     uniform, tried = random.Random(seed).random, {}
     for _ in range(20):

@@ -8,11 +8,11 @@ import pytest
 
 from podwire.agents.apiserver.config import (
     WATCH_RING,
-    WATCH_RING_BYTES,
     WATCH_RING_DECODED,
     WATCH_RING_OLDER,
     WATCH_RING_S,
 )
+from podwire.agents.apiserver.storage import cache
 from podwire.agents.apiserver.storage.cache import Bucket
 from podwire.agents.apiserver.storage.entries import Entry
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -41,11 +41,12 @@ def test_the_history_is_bounded_and_reports_its_oldest_revision() -> None:
 
 
 @pytest.mark.slow
-def test_the_history_of_large_objects_is_shorter() -> None:
+def test_the_history_of_large_objects_is_shorter(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cache, "WATCH_RING_BYTES", 165_000)
     bucket = Bucket(1)
     for revision in range(2, 50):
-        bucket.put(entry("large", revision, "x" * 1_000_000))
-    assert len(bucket.ring) == WATCH_RING_BYTES // 1_000_000
+        bucket.put(entry("large", revision, "x" * 10_000))
+    assert len(bucket.ring) == 16
     assert bucket.since(48)[0].revision == 49
     for revision in range(50, 50 + WATCH_RING):
         bucket.put(entry("small", revision))

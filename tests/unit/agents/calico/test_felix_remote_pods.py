@@ -13,6 +13,7 @@ from podwire.agents.calico.felix.core.state_reader import StateReader, read_stat
 from podwire.agents.calico.kubecontrollers.core.conversion import namespace_profile
 from podwire.agents.calico.resources.kinds import new_resource, resource_key
 from podwire.agents.calico.store.datastore import KVPair
+from tests.support.effort import examples
 from tests.support.networks.calico_far_pods import POLICIES, pod, sets_of
 from tests.support.networks.calico_policy_world import PolicyNode
 from tests.support.operations import executed_lines
@@ -57,7 +58,7 @@ def anything(rng: random.Random) -> Object:
     return rng.choice([*pods, others, others, namespace_profile(space), rng.choice(POLICIES)])
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(examples(4)))
 def test_sets_are_those_of_a_felix_that_reads_everything(seed: int) -> None:
     rng, node, whole = random.Random(seed), Node(), PolicyNode()
     node.sync([node.change(each) for each in POLICIES])

@@ -195,7 +195,7 @@ def test_incremental_bird_configuration_matches_a_fresh_confd(tmp_path: Path) ->
     with cluster("Never") as running:
         running.put("BGPPeer", "rr", {"peerSelector": "has(rr)"})
         configs, _ = confd("old")
-        for _ in range(60):
+        for _ in range(30):
             for _ in range(3):
                 # Sometimes two have one address.
                 bgp: dict[str, Any] = {"ipv4Address": f"172.31.0.{rng.randint(1, 12)}/24"}

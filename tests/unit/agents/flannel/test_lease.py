@@ -205,10 +205,13 @@ def test_docker_options_of_the_tutorial() -> None:
     )
 
 
-def test_many_more_than_100_nodes_that_start_together_get_subnets() -> None:
-    config = parse_network_config(b'{"Network":"10.0.0.0/13"}')
+def test_many_more_nodes_than_candidates_get_subnets_concurrently(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("podwire.agents.flannel.core.leaser.MAX_CANDIDATES", 10)
+    config = parse_network_config(b'{"Network":"10.0.0.0/16"}')
     rng = random.Random(1)
-    waiting = {ip: SubnetLeaser(config, ip, previous=None, rng=rng) for ip in range(1, 1101)}
+    waiting = {ip: SubnetLeaser(config, ip, previous=None, rng=rng) for ip in range(1, 111)}
     leases: dict[Prefix, Lease] = {}
     for _ in range(RACE_RETRIES):
         # The worst case: all have read the same list.

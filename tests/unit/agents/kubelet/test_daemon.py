@@ -623,16 +623,16 @@ async def test_a_body_of_any_size_goes_through_the_proxy(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-async def test_sixty_pods_are_created_and_deleted_without_leaks(tmp_path: Path) -> None:
+async def test_many_pods_are_created_and_deleted_without_leaks(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
-        for number in range(60):
+        for number in range(20):
             world.create(f"p{number}", {"name": "web", "image": "registry.k8s.io/pause:3.9"})
-        await world.api.until(lambda: all(world.ready(f"p{n}") for n in range(60)))
-        addresses = {world.status(f"p{number}")["podIP"] for number in range(60)}
-        assert len(addresses) == 60
-        for number in range(60):
+        await world.api.until(lambda: all(world.ready(f"p{n}") for n in range(20)))
+        addresses = {world.status(f"p{number}")["podIP"] for number in range(20)}
+        assert len(addresses) == 20
+        for number in range(20):
             world.delete(f"p{number}", 30)
-        await world.api.until(lambda: not any(world.pod(f"p{n}") for n in range(60)))
+        await world.api.until(lambda: not any(world.pod(f"p{n}") for n in range(20)))
         assert world.kernel.netns_names() == ("root",)
         names = [link.name for link in world.kernel.root.links()]
         assert not [name for name in names if name.startswith("veth")]

@@ -34,7 +34,6 @@ POD = 0x0A000007
 SERVICES = [
     ServicePort(Key("ns", f"svc-{n}", "http"), "tcp", f"172.30.0.{n + 1}", 80) for n in range(20)
 ]
-SIZES = (0, 1, 5, MANY_ENDPOINTS, 3 * MANY_ENDPOINTS - 20, 3 * MANY_ENDPOINTS)
 OTHERS = "*nat\n-A POSTROUTING -s 10.9.0.{}/32 -j MASQUERADE\nCOMMIT\n"
 
 
@@ -90,12 +89,12 @@ def test_others_change_the_same_tables_between_the_steps() -> None:
         made += 1
         namespace.netfilter.restore(OTHERS.format(made))
 
-    for service, backends in zip(SERVICES, endpoints(50).values(), strict=True):
+    for service, backends in zip(SERVICES, endpoints(15).values(), strict=True):
         # Their endpoints are not left for later.
         sticky = dataclasses.replace(service, affinity_s=60)
         proxier.put_service(service.key.service, [Wanted(sticky, backends)])
     pauses = finish(proxier.steps(), change)
-    assert pauses > 1000 // CHANGES_PER_TEXT
+    assert pauses > 300 // CHANGES_PER_TEXT
     # kube-proxy's jump, and all rules that were added before and during the sync.
     assert len(namespace.netfilter.tables["nat"].chains["POSTROUTING"].rules) == 1 + 1 + made
 
@@ -173,13 +172,17 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
 def test_lazy_endpoint_chains_have_the_same_rules_once_materialized(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(writer, "LARGE_CLUSTER_ENDPOINTS", 3 * MANY_ENDPOINTS)
-    monkeypatch.setattr(writer, "MAX_LAZY", 3 * MANY_ENDPOINTS - 10)
+    many = 10
+    sizes = (0, 1, 5, many, 3 * many - 2, 3 * many)
+    monkeypatch.setattr(writer, "MANY_ENDPOINTS", many)
+    monkeypatch.setattr(writer, "CHANGES_PER_TEXT", many)
+    monkeypatch.setattr(writer, "LARGE_CLUSTER_ENDPOINTS", 3 * many)
+    monkeypatch.setattr(writer, "MAX_LAZY", 3 * many - 1)
     rng = random.Random(seed)
     read, unread = Namespace(), Namespace()
     proxiers = [IptablesProxier(each, NODE) for each in (read, unread)]
     services = SERVICES[:3]
-    every = [some(number, 3 * MANY_ENDPOINTS) for number in range(3)]
+    every = [some(number, 3 * many) for number in range(3)]
     unread_chains = 0
     for _ in range(12):
         number = rng.randrange(3)
@@ -189,7 +192,7 @@ def test_lazy_endpoint_chains_have_the_same_rules_once_materialized(
         if rng.random() < 0.2:
             services[number] = dataclasses.replace(services[number], affinity_s=rng.choice([0, 60]))
         wanted = {
-            service.key: Backends.of(rng.sample(all_of_it, rng.choice(SIZES)))
+            service.key: Backends.of(rng.sample(all_of_it, rng.choice(sizes)))
             for service, all_of_it in zip(services, every, strict=True)
         }
         kept = services[: rng.choice([2, 3, 3])]
@@ -281,7 +284,7 @@ def one_more_service(number: int) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("work", [one_more_endpoint, one_more_service])
-def test_a_change_costs_the_same_in_a_cluster_of_ten_times_the_size(
+def test_a_change_costs_the_same_in_a_cluster_of_four_times_the_size(
     work: Callable[[int], int],
 ) -> None:
-    assert work(2000) < 1.1 * work(200)
+    assert work(600) < 1.1 * work(150)

@@ -123,9 +123,11 @@ def test_client_affinity_lasts_for_its_timeout(config: NodeConfig) -> None:
 
 
 @pytest.mark.slow
-def test_client_affinity_holds_with_5000_endpoints() -> None:
+@pytest.mark.thorough("5000")
+@pytest.mark.parametrize("count", [300, 5000])
+def test_client_affinity_holds_with_many_endpoints(count: int) -> None:
     sticky = ServicePort(KEY, "tcp", "172.30.0.41", 80, affinity_s=60)
-    endpoints = [Endpoint(f"10.180.{i // 250}.{i % 250 + 1}", 80) for i in range(5000)]
+    endpoints = [Endpoint(f"10.180.{i // 250}.{i % 250 + 1}", 80) for i in range(count)]
     node = Node(sticky, endpoints={KEY: endpoints})
     assert len({node.send(POD, "172.30.0.41", 80) for _ in range(8)}) == 1
 

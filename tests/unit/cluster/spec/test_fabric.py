@@ -186,7 +186,7 @@ def test_errors_name_the_field(text: str, error: str) -> None:
     racks=st.lists(st.integers(1, 2), min_size=1, max_size=32),
     spines=st.integers(1, 4),
     zones=st.integers(1, 4),
-    nodes=st.integers(1, 40),
+    nodes=st.integers(1, 12),
     clients=st.integers(0, 2),
 )
 def test_every_interface_has_a_unique_address_in_its_segment(

@@ -90,7 +90,7 @@ def cluster_files() -> Iterator[tuple[str, Any]]:
             for text in texts:
                 # Manifests with several documents or with placeholders are not cluster files.
                 with contextlib.suppress(yaml.YAMLError):
-                    document = yaml.safe_load(textwrap.dedent(text))
+                    document = yaml.load(textwrap.dedent(text), yaml.CSafeLoader)
                     if is_cluster_file(document):
                         yield path.relative_to(ROOT).as_posix(), document
 
@@ -166,7 +166,7 @@ def test_the_schema_rejects_no_value_that_the_validation_accepts() -> None:
         document
         for network, path, _ in FIELDS
         for document in (document_with(network, path, value) for value in values)
-        if not VALIDATOR.is_valid(document) and is_accepted(document)
+        if is_accepted(document) and not VALIDATOR.is_valid(document)
     ]
     assert rejected == []
 

@@ -14,10 +14,11 @@ from podwire.emulator.kube.apimachinery.objects import (
     drop_nulls,
 )
 from podwire.emulator.kube.apimachinery.patch import mergepatch
+from tests.support.strategies import UNICODE
 
 names = st.sampled_from(["a", "b", "lastProbeTime"])
 documents = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.text(max_size=3),
+    st.none() | st.booleans() | st.integers() | st.text(UNICODE, max_size=3),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(names, inner, max_size=3),
     max_leaves=12,
 )

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
+from tests.support.effort import examples
 
 UTC = datetime.UTC
 
@@ -101,7 +102,7 @@ def parts(least: int, most: int) -> st.SearchStrategy[str]:
     return st.one_of(st.just("*"), number.map(str), ranges, st.integers(1, 9).map("*/{}".format))
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(
     fields=st.tuples(parts(0, 59), parts(0, 23), parts(1, 31), parts(1, 12), parts(0, 6)),
     start=st.integers(1_750_000_000, 1_800_000_000),

@@ -16,8 +16,9 @@ from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.apimachinery.objects import dump_json, parse_json
 from podwire.emulator.kube.apimachinery.status import StatusError
+from tests.support.strategies import UNICODE
 
-texts = st.text(st.characters(codec="utf-8"), max_size=4)
+texts = st.text(UNICODE, max_size=4)
 documents = st.recursive(
     st.none()
     | st.booleans()

@@ -82,22 +82,25 @@ class Shop:
         return found
 
 
-@pytest.mark.parametrize(("server_node", "kind"), PATHS)
-@pytest.mark.parametrize(
-    "rules",
-    [
-        "",
-        "-A FORWARD -m conntrack --ctstate INVALID -j DROP",
-        "-A FORWARD -p tcp --sport 40007 -m conntrack --ctstate ESTABLISHED -j DROP",
-        "-A FORWARD -p tcp --dport 40007 -j DROP",
-        "-A FORWARD -p tcp --dport 8081 -m conntrack --ctstate ESTABLISHED -j DROP",
-        "-A FORWARD -p tcp --tcp-flags FIN FIN",
-        "-A FORWARD -p tcp -m multiport --ports 40005,40006",
-        "-A FORWARD -m conntrack --ctorigsrcport 40007",
-        "-A FORWARD -m conntrack --ctstatus ASSURED",
-        "\n".join(f"-A FORWARD -p tcp --dport {port}" for port in PORTS[3:]),
-    ],
-)
+RULES = [
+    "",
+    "-A FORWARD -m conntrack --ctstate INVALID -j DROP",
+    "-A FORWARD -p tcp --sport 40007 -m conntrack --ctstate ESTABLISHED -j DROP",
+    "-A FORWARD -p tcp --dport 40007 -j DROP",
+    "-A FORWARD -p tcp --dport 8081 -m conntrack --ctstate ESTABLISHED -j DROP",
+    "-A FORWARD -p tcp --tcp-flags FIN FIN",
+    "-A FORWARD -p tcp -m multiport --ports 40005,40006",
+    "-A FORWARD -m conntrack --ctorigsrcport 40007",
+    "-A FORWARD -m conntrack --ctstatus ASSURED",
+    "\n".join(f"-A FORWARD -p tcp --dport {port}" for port in PORTS[3:]),
+]
+# What a rule depends on is the same on each path, so only one path gets all of them.
+CASES = [
+    (*path, rules) for path in PATHS for rules in (RULES if path == (1, Segment) else RULES[:3])
+]
+
+
+@pytest.mark.parametrize(("server_node", "kind", "rules"), CASES)
 def test_results_and_counters_are_those_of_the_slow_path(
     server_node: int, kind: Callable[[], Segment], rules: str
 ) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import parse_address
@@ -94,8 +94,10 @@ def test_the_depth_of_tunnels_is_limited():
 
 
 @given(st.integers(0, 120), st.binary(max_size=4))
+@example(0, b"")
 def test_damaged_and_truncated_datagrams_raise_nothing(position, damage):
     for data, _ in CASES.values():
         damaged = data[:position] + damage + data[position + len(damage) :]
-        for length in range(len(damaged) + 1):
+        # A datagram that ends before the damage is covered by the position 0.
+        for length in range(position, len(damaged) + 1):
             assert all(str(headers[0]) for headers in dissect(damaged[:length]))

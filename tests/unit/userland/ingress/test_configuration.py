@@ -114,7 +114,7 @@ def test_rewrites_make_all_paths_of_a_host_expressions() -> None:
     assert names_of(loaded(first, second), "a.test") == {("~*", "^/api(/|$)(.*)"), ("~*", "^/")}
 
 
-TEXTS = st.text(st.characters(codec="utf-8", exclude_categories=("Cc",)), max_size=20)
+TEXTS = st.text(st.characters(exclude_categories=("Cc", "Cs")), max_size=20)
 
 
 @given(TEXTS, TEXTS)

@@ -9,13 +9,14 @@ import re
 from typing import TYPE_CHECKING
 
 import pytest
-from hypothesis import example, given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.net.aio.stack_http import KEEPALIVE_S
 from podwire.emulator.userland.nginx.configured import ConfiguredSite
 from podwire.emulator.userland.nginx.connections import MAX_WRITE_BYTES
 from podwire.emulator.userland.nginx.default_site import DOCUMENT_ROOT, DefaultSite
+from tests.support.effort import examples
 from tests.support.programs.nginx_answers import Pod
 
 if TYPE_CHECKING:
@@ -102,6 +103,7 @@ def requests(draw: st.DrawFn) -> bytes:
 
 
 @pytest.mark.parametrize("site", SITES)
+@settings(max_examples=examples(48))
 @given(sent=st.lists(requests(), min_size=1, max_size=3))
 @example(sent=[GET, GET + GET, GET])
 @example(sent=[GET.replace(b"web", b"web\r\nUser-Agent: a\r\nUser-Agent: b")])

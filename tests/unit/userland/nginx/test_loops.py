@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.net.aio.stack_http import MAX_LINE_BYTES
 from podwire.emulator.userland.nginx.core import capacity
 from tests.support.programs.image_pods import in_virtual_time
 
@@ -221,12 +222,19 @@ def test_maps_in_a_cycle() -> None:
 
 def test_an_httpd_proxy_loop_stops_when_its_headers_are_too_large() -> None:
     async def scenario(pods: ImagePods) -> None:
-        modules = ("mpm_event", "authz_core", "unixd", "proxy", "proxy_http")
+        modules = ("mpm_event", "authz_core", "unixd", "log_config", "proxy", "proxy_http")
         text = "".join(f"LoadModule {name}_module modules/mod_{name}.so\n" for name in modules)
         text += "ServerName proxy\nListen 80\nProxyPass / http://127.0.0.1/\n"
+        text += "CustomLog /proc/self/fd/1 forwarded\n"
         pods.mounted["/usr/local/apache2/conf/httpd.conf"] = (text.encode(), 0.0)
         pod = pods.run("httpd")
         await pods.until(lambda: "resuming normal operations" in pod.log)
-        assert (await pods.ask(pod, "/"))[0].status == 400
+        # Each hop appends an address, so about ten hops reach the limit.
+        forwarded = b"a" * (MAX_LINE_BYTES - 120)
+        reader, writer = await pods.client.open_connection(pod.ip, 80)
+        writer.write(b"GET / HTTP/1.0\r\nX-Forwarded-For: %s\r\n\r\n" % forwarded)
+        assert (await reader.readline()).split()[1] == b"400"
+        writer.close()
+        assert pod.log.count("forwarded") > 5
 
     in_virtual_time(scenario)

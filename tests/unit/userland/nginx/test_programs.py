@@ -16,6 +16,7 @@ from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
 from podwire.emulator.userland.nginx.core.uri import escaped, split_target
 from podwire.emulator.userland.shell.files import MemoryFiles
+from tests.support.effort import examples
 from tests.support.programs.nginx_answers import Pod, request_bytes
 
 if TYPE_CHECKING:
@@ -161,7 +162,7 @@ WORDS = st.sampled_from(
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 @given(st.lists(WORDS, max_size=30))
 def test_any_text_is_a_configuration_or_an_error(words: list[str]) -> None:
     text = "events { } http { " + " ".join(words) + " }"

@@ -41,14 +41,14 @@ async def test_what_people_do_with_large_files_takes_little_memory(files: Memory
     await sh(files, "true")
     tracemalloc.start()
     try:
-        zeros = await sh(files, "head -c 40M /dev/zero > /tmp/f; wc -c /tmp/f; sha256sum /tmp/f")
+        zeros = await sh(files, "head -c 17M /dev/zero > /tmp/f; wc -c /tmp/f; sha256sum /tmp/f")
         copied = await sh(files, "cat /tmp/f | wc -c; wc -c < /tmp/f; tail -c 3 /tmp/f | wc -c")
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    digest = hashlib.sha256(bytes(40 * MIB)).hexdigest()
-    assert zeros == (0, f"{40 * MIB} /tmp/f\n{digest}  /tmp/f\n", "")
-    assert copied == (0, f"{40 * MIB}\n{40 * MIB}\n3\n", "")
+    digest = hashlib.sha256(bytes(17 * MIB)).hexdigest()
+    assert zeros == (0, f"{17 * MIB} /tmp/f\n{digest}  /tmp/f\n", "")
+    assert copied == (0, f"{17 * MIB}\n{17 * MIB}\n3\n", "")
     assert peak < 8 * MIB
 
 

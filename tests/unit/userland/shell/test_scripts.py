@@ -259,6 +259,7 @@ async def test_only_spaces_tabs_and_newlines_separate_words() -> None:
 
 @pytest.mark.slow
 async def test_a_full_disk_fails_the_command_that_writes() -> None:
-    many = f"{10**17} {10**17 + 500_000}"
-    script = f"seq {many} > /tmp/big; echo $?; rm /tmp/big; echo y > /tmp/x; cat /tmp/x"
+    script = "head -c 8000000 /dev/zero > /tmp/big; "
+    script += f"seq {10**17} {10**17 + 50_000} >> /tmp/big; echo $?; "
+    script += "rm /tmp/big; echo y > /tmp/x; cat /tmp/x"
     assert await run(script) == (0, "1\ny\n", "seq: write error: No space left on device\n")

@@ -111,7 +111,7 @@ class LoadedPods:
                 "metadata": {"name": name},
                 "timestamp": format_time(self.now),
                 "window": "10s",
-                "containers": [{"name": "c", "usage": usage}],
+                "containers": [{"name": "main", "usage": usage}],
             }
             for name in names
         ]
@@ -184,13 +184,12 @@ def test_unavailable_metrics_deactivate_scaling() -> None:
 @pytest.mark.slow
 def test_any_load_is_eventually_served_without_flapping() -> None:
     rng = random.Random(9)
-    for _ in range(30):
-        world = LoadedPods(maxReplicas=rng.randint(2, 30))
-        for _ in range(4):
-            load = rng.choice([0.0, rng.uniform(0, 4)])
+    for most in (2, 5, 12, 30):
+        world = LoadedPods(maxReplicas=most)
+        for load in (rng.uniform(2, 4), rng.uniform(0, 1), 0.0, rng.uniform(0, 2)):
             sizes = []
-            for _ in range(60):
-                world.step(load)
+            for _ in range(15):
+                world.step(load, after_s=60)
                 sizes.append(world.replicas)
                 assert 1 <= world.replicas <= world.hpa["spec"]["maxReplicas"]
             changes = [b - a for a, b in itertools.pairwise(sizes) if a != b]

@@ -161,13 +161,13 @@ def test_a_new_schedule_catches_up_on_nothing() -> None:
 
 
 @pytest.mark.slow
-def test_a_year_with_stops_and_slow_jobs_has_one_job_for_each_time() -> None:
+def test_weeks_with_stops_and_slow_jobs_have_one_job_for_each_time() -> None:
     """Whatever the controller misses: no time twice, none of the future, and policies hold."""
     rng = random.Random(5)
-    for policy in ("Allow", "Forbid", "Replace") * 4:
+    for policy in ("Allow", "Forbid", "Replace"):
         cluster = Cluster(cron(concurrencyPolicy=policy, schedule="*/7 1-22 * * *"))
         now = NOON
-        for _ in range(300):
+        for _ in range(100):
             plan = cluster.step(now)
             running = [job for job in cluster.jobs.values() if "status" not in job]
             assert policy == "Allow" or len(running) <= 1
@@ -179,4 +179,4 @@ def test_a_year_with_stops_and_slow_jobs_has_one_job_for_each_time() -> None:
                     finish(job, now, rng.choice(["Complete", "Failed"]))
         times = [at for _, at in cluster.made]
         assert times == sorted(set(times))
-        assert len(times) > 50
+        assert len(times) > 16

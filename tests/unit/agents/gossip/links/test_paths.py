@@ -11,8 +11,9 @@ from podwire.agents.gossip.core.links.paths import last_hops
 from podwire.agents.gossip.core.links.report import Report
 
 NODES = range(1, 7)
-PEERS = st.frozensets(st.sampled_from(NODES), max_size=3)
-FEW_PEERS = st.frozensets(st.sampled_from(NODES), max_size=1)
+SETS = [frozenset(each) for size in range(4) for each in itertools.combinations(NODES, size)]
+PEERS = st.sampled_from(SETS)
+FEW_PEERS = st.sampled_from([each for each in SETS if len(each) <= 1])
 REPORT = st.builds(Report, PEERS, FEW_PEERS, FEW_PEERS, FEW_PEERS)
 REPORTS = st.fixed_dictionaries(dict.fromkeys(NODES, REPORT))
 ONLY_CUTS = st.fixed_dictionaries(dict.fromkeys(NODES, st.builds(Report, PEERS)))
