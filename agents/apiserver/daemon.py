@@ -131,6 +131,7 @@ async def serve_at(
             group.create_task(parts.aggregation.run(), name="apiserver.aggregation")
             await follower
         finally:
+            parts.recorder.flush()
             await parts.close_connections()
             await runner.cleanup()
             parts.workers.close()

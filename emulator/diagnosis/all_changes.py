@@ -106,4 +106,5 @@ class _Reader:
         entries.sort(key=lambda entry: entry.change.time)
         missing = dict(sorted(self._missing.items()))
         undated = change_list.undated_faults(faults, injected_at)
-        return ChangeList(entries, reference.now, self._journal.dropped, missing, undated)
+        dropped, unsaved = self._journal.dropped, self._journal.unsaved
+        return ChangeList(entries, reference.now, dropped, missing, undated, unsaved)

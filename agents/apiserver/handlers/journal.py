@@ -66,6 +66,8 @@ async def serve_journal(
         by_kind.setdefault(Kind.of(entry), {})[entry.address] = None
     found = {kind: await objects.find(kind, addresses) for kind, addresses in by_kind.items()}
     head = {"now": now, "version": version, "dropped": journal.dropped()}
+    if journal.unsaved():
+        head["unsaved"] = journal.unsaved()
     return respond(build_document(head, entries, found))
 
 

@@ -43,6 +43,11 @@ class Recorder:
 
         return Journal() if self.open_journal is None else self.open_journal()
 
+    def flush(self) -> None:
+        """Flush the journal if it has been opened; call this at shutdown."""
+        if "journal" in vars(self):
+            self.journal.flush()
+
     def written(self, actor: str, resource: ResourceType, old: Object | None, new: Object) -> None:
         """Record a creation or an update; without an ``actor``, it is not a user's."""
         if actor:

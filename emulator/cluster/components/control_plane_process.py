@@ -5,6 +5,7 @@ The control plane's code is imported after the fork, to keep it out of the nodes
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import functools
 import gc
@@ -117,7 +118,7 @@ def with_dns_spread(config: ControlPlaneConfig, plan: ClusterPlan) -> ControlPla
 def _open_journal(plan: ClusterPlan) -> Journal:
     from podwire.agents.apiserver.journal.stored import StoredJournal
 
-    return StoredJournal(plan.directory / JOURNAL)
+    return StoredJournal(plan.directory / JOURNAL, asyncio.get_running_loop().call_later)
 
 
 def controlplane_config(

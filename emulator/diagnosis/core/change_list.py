@@ -68,6 +68,8 @@ class ChangeList(NamedTuple):
     missing: Mapping[str, str] = {}
     # The active faults that have no entry, because their time is unknown.
     undated_faults: Sequence[str] = ()
+    # How many of the lost changes could not be saved before a restart.
+    unsaved: int = 0
 
     def select(self, wanted: Name = ANYTHING, since: float = 0.0) -> list[Change]:
         """Return the changes that match a filter, from a Unix time on."""
@@ -83,9 +85,15 @@ class ChangeList(NamedTuple):
         notes = [f"The changes of {name} are missing: {why}." for name, why in self.missing.items()]
         for fault in self.undated_faults:
             notes.append(f"A fault was injected at an unknown time: {fault}.")
-        if self.dropped:
-            lost = counted(self.dropped, "change")
+        if self.dropped > self.unsaved:
+            lost = counted(self.dropped - self.unsaved, "change")
             notes.append(f"The journal has dropped {lost} of objects, frequent ones first.")
+        if self.unsaved:
+            lost = counted(self.unsaved, "change")
+            notes.append(
+                f"The journal has lost {lost} of objects: the control plane could not write its "
+                "file before it stopped. Check the free disk space."
+            )
         return notes
 
 

@@ -35,6 +35,8 @@ class ObjectJournal(NamedTuple):
     dropped: int = 0
     # Why the control plane did not return its journal, or "".
     problem: str = ""
+    # How many of the lost entries could not be saved before a restart.
+    unsaved: int = 0
 
 
 NO_JOURNAL: Final = ObjectJournal((), {})
@@ -61,7 +63,12 @@ async def read_journal(
     services = (await api.list(SERVICES)).items if has_deleted_service(changes) else ()
     changes = with_recreatable_objects(changes, objects, services)
     return ObjectJournal(
-        changes, objects, document["now"], document["version"], document["dropped"]
+        changes,
+        objects,
+        document["now"],
+        document["version"],
+        document["dropped"],
+        unsaved=document.get("unsaved", 0),
     )
 
 

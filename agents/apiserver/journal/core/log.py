@@ -31,6 +31,7 @@ class Journal:
         self._next_number = 0
         self._bytes = 0
         self._dropped = 0
+        self._unsaved = 0
 
     def entries(self) -> list[Entry]:
         """Return the entries, oldest first."""
@@ -39,6 +40,13 @@ class Journal:
     def dropped(self) -> int:
         """Return how many entries it has lost."""
         return self._dropped
+
+    def unsaved(self) -> int:
+        """Return how many of the lost entries an earlier process failed to save."""
+        return self._unsaved
+
+    def flush(self) -> None:
+        """Retry a failed write now, if the journal has a file."""
 
     def add(self, entry: Entry) -> None:
         """Append an entry, and drop others if that exceeds a limit."""

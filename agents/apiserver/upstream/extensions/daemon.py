@@ -171,6 +171,7 @@ class Extensions:
             await web.SockSite(runner, self._listener, ssl_context=tls, backlog=BACKLOG).start()
             yield
         finally:
+            parts.recorder.flush()
             await parts.close_connections()
             await runner.cleanup()
             parts.workers.close()
