@@ -14,18 +14,17 @@ from markdown_it import MarkdownIt
 from markdown_it.rules_block import lheading, paragraph
 from markdown_it.tree import SyntaxTreeNode
 
+from podwire.emulator.learn.prose.punctuation import keep_literal_punctuation
+
 if TYPE_CHECKING:
     from markdown_it.rules_block import StateBlock
     from markdown_it.rules_core import StateCore
-    from markdown_it.token import Token
 
 SHELL_LANGUAGES: Final = frozenset(("sh", "bash", "shell", "zsh"))
 WEB_URL: Final = re.compile(r"https?://", re.IGNORECASE)
 # A path without a scheme or a host.
 IMAGE_FILE: Final = re.compile(r"[\w%.-][\w%./-]*\.(png|jpe?g|gif|svg|webp)", re.IGNORECASE)
 _LINK: Final = re.compile(r"https?://|mailto:|#", re.IGNORECASE)
-# Before any other character, as in 'kubernetes\.io', a backslash is text.
-_ESCAPED: Final = frozenset("`*_[]#")
 _FENCE_OR_ITEM: Final = re.compile(r"```|~~~|([-*+]|\d+[.)]) ")
 
 
@@ -81,41 +80,22 @@ def _indented_commands(state: StateBlock, start: int, end: int, _silent: bool) -
 
 def _paragraph_before_commands(state: StateBlock, start: int, end: int, silent: bool) -> bool:
     """End a paragraph at an indented line; CommonMark requires a blank line."""
-    for line in range(start + 1, end):
-        if state.isEmpty(line):
-            break
-        if _starts_commands(state, line):
-            line_max, state.lineMax = state.lineMax, line
-            if not lheading(state, start, line, silent):
-                paragraph(state, start, line, silent)
-            state.lineMax = line_max
-            return True
-    return False
+    if state.level:
+        return False
+    # Many paragraphs can precede the next blank line, so each resumes the search of the last.
+    line = max(start + 1, state.env.get("searched_until", 0))
+    while line < end and not state.isEmpty(line) and not _starts_commands(state, line):
+        line += 1
+    state.env["searched_until"] = line
+    if line >= end or state.isEmpty(line):
+        return False
+    line_max, state.lineMax = state.lineMax, line
+    if not lheading(state, start, line, silent):
+        paragraph(state, start, line, silent)
+    state.lineMax = line_max
+    return True
 
 
 def _keep_literal_punctuation(state: StateCore) -> None:
-    """Turn backslashes, asterisks and underscores that are part of a word back into text."""
     for block in state.tokens:
-        tokens, openings = block.children or [], []
-        for index, token in enumerate(tokens):
-            if token.type == "text_special" and token.content not in _ESCAPED:
-                token.content = token.markup
-            elif token.type in ("em_open", "strong_open"):
-                openings.append(index)
-            elif token.type in ("em_close", "strong_close"):
-                start = openings.pop()
-                if not _is_emphasis(tokens, start, index):
-                    for each in (tokens[start], token):
-                        each.type, each.content, each.nesting = "text", each.markup, 0
-
-
-def _is_emphasis(tokens: list[Token], start: int, end: int) -> bool:
-    """Tell emphasized words from ``2*3*4``, ``10.2.*.*``, ``*.*`` and ``__name__``."""
-    before, inside, after = (
-        "".join(each.content or " " * each.type.endswith("break") for each in part)
-        for part in (tokens[:start], tokens[start + 1 : end], tokens[end + 1 :])
-    )
-    if tokens[start].markup == "__" and " " not in inside:
-        return False
-    is_in_word = re.search(r"[\w./=]\Z", before) or re.match(r"\w|[./]\w", after)
-    return not (is_in_word or re.match(r"\.|\W*\Z", inside))
+        keep_literal_punctuation(block.children or [])

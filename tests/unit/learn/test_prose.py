@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import cProfile
 import re
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from podwire.emulator.learn import text
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.learn.prose.commands import ShownCommand, commands_in, split
 from podwire.emulator.learn.prose.elements import elements, summary
+from podwire.emulator.learn.prose.punctuation import MAX_NESTING
 from podwire.emulator.learn.prose.terminal import for_terminal
 
 RELEASED = sorted(Path(__file__).parents[2].glob("released/interface-*/lessons/*.yaml"))
@@ -118,3 +120,25 @@ def test_a_terminal_shows_commands_that_can_be_pasted() -> None:
         " -",
         "   a: 1",
     ]
+
+
+def test_emphasis_beyond_the_nesting_limit_stays_text() -> None:
+    def nested(inner: str) -> str:
+        return "*a " * MAX_NESTING + inner + " c*" * MAX_NESTING
+
+    assert "em(a *b* c)" in outline(nested("*b*"))
+    assert "alt=*b*" in outline(nested("![*b*](d.png)"))
+
+
+@pytest.mark.parametrize(
+    ("opening", "closing"),
+    [("*a* ", ""), ("2*3*", ""), ("*a ", " b*"), ("**", "**"), ("_[](#a)_ ", ""), ("a\n***\n", "")],
+)
+def test_work_is_linear_in_the_number_of_markers(opening: str, closing: str) -> None:
+    def calls(count: int) -> int:
+        with cProfile.Profile() as profile:
+            summary(f"{opening * count}x{closing * count}")
+        return sum(entry.callcount for entry in profile.getstats())
+
+    summary("Creates the parser.")
+    assert calls(120) < 3.5 * calls(40)
