@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.base.files.textfile import decode_text
 from podwire.emulator.cluster.spec.fabric.layout import MAX_RACKS
 
 if TYPE_CHECKING:
@@ -298,7 +299,7 @@ def _compare_topologies(args: argparse.Namespace, earlier: str | None) -> list[F
     jobs = _topology_jobs(args)
     _check_has_work(args, jobs, has_earlier=bool(known))
     results, failures = _collect(jobs, run_all(jobs))
-    shown = results if jobs else known
+    shown = results if jobs else merge(known, [])
     if args.output == "json":
         print(to_json(shown, failures))
     elif shown:
@@ -378,7 +379,7 @@ def _read(path: Path | None) -> str | None:
         # A pipe or a terminal is only written to.
         if path is None or path.is_fifo() or path.is_char_device():
             return None
-        return path.read_text()
+        return decode_text(path.read_bytes(), f"--csv: {path}")
     except FileNotFoundError:
         return None
     except (OSError, ValueError) as error:

@@ -75,11 +75,12 @@ def test_bad_input_is_named(
     assert error in capsys.readouterr().err
 
 
-def test_charts_are_drawn_from_earlier_results(tmp_path: Path) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_charts_are_drawn_from_earlier_results(tmp_path: Path, encoding: str) -> None:
     runs = [Run("gossip", Setting("virtual time", 5, 0), {"block": [0.2]}, {"block": 60.0})]
     file = tmp_path / "figures.csv"
-    file.write_text(to_csv(by_setting(runs)))
-    before = file.read_text()
+    before = to_csv(by_setting(runs))
+    file.write_text(before, encoding)
     argv = ["compare", "--runs", "0", "--csv", str(file), "--charts", str(tmp_path / "charts")]
     assert main(argv) == 0
     assert file.read_text() == before

@@ -129,3 +129,8 @@ def test_an_axis_ends_at_a_round_value() -> None:
     assert ticks(1.2) == pytest.approx([0, 0.2, 0.4, 0.6, 0.8, 1, 1.2])
     assert ticks(1989) == [0, 500, 1000, 1500, 2000]
     assert ticks(0)[-1] == 1
+
+
+def test_a_run_replaces_the_row_in_which_a_spreadsheet_capitalized_true() -> None:
+    old, new = (results(value, fields=(("a", "true"),)) for value in (1, 2))
+    assert merge(from_csv(to_csv(old).replace("true", "TRUE")), new) == new

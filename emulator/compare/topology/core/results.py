@@ -99,7 +99,17 @@ def summarize(results: Iterable[Result]) -> list[Summary]:
 
 def merge(old: Iterable[Result], new: Iterable[Result]) -> list[Result]:
     """Return all results; a new one replaces an old one of the same condition and seed."""
-    return list({(each.condition, each.seed): each for each in (*old, *new)}.values())
+    results = map(_with_lowercase_booleans, (*old, *new))
+    return list({(each.condition, each.seed): each for each in results}.values())
+
+
+def _with_lowercase_booleans(result: Result) -> Result:
+    """Undo the change of a spreadsheet, which saves ``true`` as ``TRUE``."""
+    fields = tuple(
+        (path, value.lower() if value.lower() in ("true", "false") else value)
+        for path, value in result.condition.fields
+    )
+    return result._replace(condition=result.condition._replace(fields=fields))
 
 
 def varying(conditions: Sequence[Condition]) -> list[str]:
