@@ -81,9 +81,11 @@ def parse_log(data: bytes) -> InputLog:
     """Return the log in a file, which may also contain a link; raises UsageError."""
     if len(data) > MAX_BYTES:
         raise UsageError(f"not a saved session: it has more than {MAX_BYTES} bytes")
-    if re.match(rb"\s*https?://", data):
+    # A link may be in each encoding that ``json.loads`` accepts.
+    text = data.decode(json.detect_encoding(data), "replace")
+    if re.match(r"\s*https?://", text):
         # A mail program may have wrapped the link.
-        data = _inflate(b"".join(data.split()).partition(LINK_MARK.encode())[2])
+        data = _inflate("".join(text.split()).partition(LINK_MARK)[2].encode())
     try:
         document = json.loads(data)
     except (ValueError, RecursionError) as error:

@@ -214,3 +214,9 @@ def test_full_log_ends_where_it_still_replays(
 )
 def test_input_is_described_in_one_line(entry: Input, text: str) -> None:
     assert describe(entry) == text
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_link_is_read_as_windows_saves_it(encoding: str) -> None:
+    link = link_to(json.dumps(VERSION_1).encode()).decode()
+    assert parse_log(f"{link}\r\n".encode(encoding)) == LOG
