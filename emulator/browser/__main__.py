@@ -9,13 +9,14 @@ from podwire.emulator.browser.boot import behave_as_in_browser
 
 
 def main() -> int:
-    """Replay the session that the arguments name."""
+    """Replay a session; the arguments are the time limit in seconds or "", and the files."""
+    limit, *files = sys.argv[1:]
     behave_as_in_browser()
     from podwire.emulator.browser import replay
 
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     try:
-        return replay.main(*sys.argv[1:])
+        return replay.main(*files, limit_s=float(limit) if limit else None)
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
     except BrokenPipeError:

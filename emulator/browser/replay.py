@@ -20,6 +20,7 @@ from podwire.emulator.browser.origin import current_origin
 from podwire.emulator.browser.pacing import Pacer
 from podwire.emulator.browser.run import Run, describe_error
 from podwire.emulator.browser.terminal import Display
+from podwire.emulator.browser.time_limit import cpu_time_limit, default_limit_s
 from podwire.emulator.learn import catalog
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.userland.shell.context import os_error_text
@@ -207,13 +208,14 @@ def lesson_source(log: InputLog, files: Sequence[str]) -> str:
     return catalog.read_source(name)
 
 
-def main(path: str, *files: str) -> int:
+def main(path: str, *files: str, limit_s: float | None = None) -> int:
     """Return 0 for a solved lesson, 1 for an unsolved one, and 2 if there is no verdict."""
     # The page's ``podwire`` redirects standard output while one of its subcommands runs.
     write = functools.partial(print, file=sys.stdout, flush=True)
     try:
         log = read_log(path)
-        is_solved = replay(log, lesson_source(log, files), write)
+        with cpu_time_limit(limit_s or default_limit_s(log.end.at_ms)):
+            is_solved = replay(log, lesson_source(log, files), write)
     except PodwireError as error:
         print(printable(f"podwire: {describe_error(error)}", keep="\n\t"), file=sys.stderr)
         return 2

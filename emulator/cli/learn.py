@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import itertools
+import math
 import os
 import signal
 import sys
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from podwire.emulator.base.browser_mode import AS_IN_BROWSER
 from podwire.emulator.base.commands import CLUSTER_VARIABLE, Command
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -59,9 +61,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="for verify: treat notes as failures, such as that a reboot solves the lesson",
     )
+    parser.add_argument(
+        "--time-limit",
+        metavar="DURATION",
+        help="for replay: the CPU time after which it exits with 2, such as 30s or 1h; 0 for no "
+        "limit (default: 2m plus the session's length, at most 30m)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.time_limit is not None and args.what != "replay":
+        raise UsageError("--time-limit applies only to 'podwire learn replay'; omit it")
     if args.strict and args.what != "verify":
         raise UsageError("--strict applies only to 'podwire learn verify'; omit it")
     if args.what == "export":
@@ -306,8 +316,19 @@ def _replay(args: argparse.Namespace) -> NoReturn:
         for name, value in os.environ.items()
         if name.startswith(("PYTHON", "LC_", "LD_")) or name in ("HOME", "LANG", "TMPDIR")
     }
-    program = ["-P", "-X", AS_IN_BROWSER, "-m", "podwire.emulator.browser", *args.lessons]
+    limit = "" if args.time_limit is None else str(_parse_time_limit(args.time_limit))
+    program = ["-P", "-X", AS_IN_BROWSER, "-m", "podwire.emulator.browser", limit, *args.lessons]
     os.execve(sys.executable, [sys.executable, *program], variables)
+
+
+def _parse_time_limit(value: str) -> float:
+    """Return the seconds of a duration or a plain number, and infinity for 0."""
+    seconds = parse_duration_s(f"{value}s" if value.replace(".", "").isdigit() else value)
+    if seconds is None or seconds < 0:
+        raise UsageError(
+            f"--time-limit must be a duration such as 30s or 1h, or 0 for no limit, got {value!r}"
+        )
+    return seconds or math.inf
 
 
 ACTIONS: Final = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -33,3 +34,20 @@ def test_other_process_without_the_map_has_the_same_output(network: str, seed: i
     commands = 20 if seed else 3
     log = subprocess.check_output([*recording, network, str(seed), str(commands)], cwd=ROOT)
     assert replayed_by_command(log).endswith("The output is the same as in the recording.\n")
+
+
+def test_endless_session_exits_with_2_at_the_time_limit() -> None:
+    moment = {"at": 1, "output": "0:0"}
+    busy = "while true; do dd if=/dev/zero of=/dev/null bs=1M count=4096; done"
+    log = {
+        "format": "podwire-session",
+        "version": 1,
+        "network": "flannel",
+        "seed": 0,
+        "inputs": [{"type": "command", "text": busy, **moment}],
+        "end": {**moment, "at": 24 * 3600 * 1000},
+    }
+    command = (sys.executable, "-m", "podwire", "learn", "replay", "-", "--time-limit=3s")
+    done = subprocess.run(command, input=json.dumps(log), capture_output=True, text=True)
+    assert done.returncode == 2
+    assert "exceeded its time limit of 3 s" in done.stderr

@@ -1,0 +1,20 @@
+"""The time limit of ``podwire learn replay``."""
+
+import pytest
+
+from podwire.emulator.browser.time_limit import default_limit_s
+from podwire.emulator.cli.main import main
+
+
+def test_the_default_grows_with_the_session_up_to_half_an_hour() -> None:
+    assert [default_limit_s(minutes * 60_000) for minutes in (0, 10, 600)] == [120, 720, 1800]
+
+
+@pytest.mark.parametrize(
+    ("action", "limit"), [("replay", "soon"), ("replay", "-1s"), ("verify", "1s")]
+)
+def test_an_invalid_or_misplaced_limit_is_rejected(
+    action: str, limit: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["learn", action, "file", f"--time-limit={limit}"]) == 2
+    assert "podwire: --time-limit" in capsys.readouterr().err
