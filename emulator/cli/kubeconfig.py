@@ -10,6 +10,7 @@ import yaml
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
+from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
 if TYPE_CHECKING:
     import argparse
@@ -52,4 +53,4 @@ def _with_server(text: str, server: str) -> str:
         entry["cluster"]["server"] = server
         # The certificate cannot list the addresses from which a port is forwarded.
         entry["cluster"]["tls-server-name"] = "kubernetes"
-    return yaml.safe_dump(document, sort_keys=False)
+    return write_yaml(document)

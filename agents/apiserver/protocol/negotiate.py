@@ -96,12 +96,10 @@ def respond(
 ) -> web.Response:
     """An object (or ready bytes) in JSON or YAML, compressed if large and asked for."""
     if media == YAML:
-        import yaml
+        from podwire.emulator.kube.manifests.writer.documents import API_RESPONSE, write_yaml
 
         data = json.loads(body) if isinstance(body, bytes) else body
-        # libyaml is ten times as fast, where PyYAML was built with it.
-        dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-        raw = yaml.dump(data, Dumper=dumper, default_flow_style=False, sort_keys=True).encode()
+        raw = write_yaml(data, API_RESPONSE).encode()
     else:
         raw = body if isinstance(body, bytes) else dump_json(body) + b"\n"
     fields = {"Cache-Control": "no-cache, private", **(headers or {}), "Content-Type": media}

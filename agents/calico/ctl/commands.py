@@ -366,8 +366,11 @@ class Commands:
         return [{"kind": kind.name, "metadata": {"name": name, **metadata}} for name in args.names]
 
     def _resources(self, filename: str) -> list[Resource]:
+        def warn(warning: str) -> None:
+            self._console.err(f"Warning: {filename}: {warning}\n")
+
         try:
-            resources = documents.read_documents(self._console.read(filename))
+            resources = documents.read_documents(self._console.read(filename), warn)
         except UsageError as error:
             raise UsageError(f"Failed to execute command: {error}") from None
         if not resources:

@@ -13,8 +13,6 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import yaml
-
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.host.control.reasons import Reason
@@ -22,6 +20,7 @@ from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.changes import trials
 from podwire.emulator.kube.changes.records import ObjectKey
 from podwire.emulator.kube.counterfactuals import MAX_VARIANTS
+from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -191,7 +190,7 @@ def _text(document: Object, installed: str) -> str:
         return installed
     if installed.startswith("{"):
         return json.dumps(document, indent=2, default=str) + "\n"
-    return yaml.safe_dump(document, sort_keys=False)
+    return write_yaml(document)
 
 
 def _shown(value: Any) -> str:

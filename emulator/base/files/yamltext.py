@@ -65,6 +65,17 @@ def repeated_key(text: str) -> str:
     return ""
 
 
+def syntax_error(text: str) -> str:
+    """Return where and why a text is not YAML, quoting what was found there; "" if it is YAML."""
+    try:
+        check_structure(text, MAX_VALUES, Loader)
+    except LimitError:
+        return ""
+    except yaml.YAMLError as error:
+        return _describe(error, text)
+    return ""
+
+
 def _load(text: str, loader: Any) -> list[Any]:
     check_structure(text, MAX_VALUES, loader)
     return list(yaml.load_all(text, loader))

@@ -19,6 +19,7 @@ from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.spec.plan import API_PORT
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -122,7 +123,7 @@ def has_entry(files: Iterable[Path], name: str) -> bool:
 def text(name: str, source: Path, *, internal: bool) -> str:
     """The kubeconfig of one cluster."""
     document = _renamed(name, source, internal=internal)
-    return yaml.safe_dump(document, sort_keys=False)
+    return write_yaml(document)
 
 
 def _renamed(name: str, source: Path, *, internal: bool) -> Document:
@@ -194,7 +195,7 @@ def _change(path: Path, change: Callable[[Document], None]) -> None:
         with _locked(path):
             document = _read(path)
             change(document)
-            write_output_file(path, yaml.safe_dump(document, sort_keys=False).encode(), mode=0o600)
+            write_output_file(path, write_yaml(document).encode(), mode=0o600)
     except OSError as error:
         raise PodwireError(f"cannot update {path}: {error.strerror or error}") from None
 

@@ -8,12 +8,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-import yaml
-
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.kind_config.decoder import HEADER, decode
 from podwire.emulator.cluster.spec.kind_config.translation import Translation
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES
+from podwire.emulator.kube.manifests.writer.documents import CLUSTER_FILE, write_yaml
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -105,7 +104,7 @@ class _K3d:
 
     def text(self) -> str:
         document = {**self.result, "nodes": self.nodes}
-        text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=1000)
+        text = write_yaml(document, CLUSTER_FILE)
         return "".join([text, *(f"{line}\n" for line in self._lost)])
 
     def _label(self, label: str, filters: object) -> None:

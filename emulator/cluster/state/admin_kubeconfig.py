@@ -35,6 +35,8 @@ def update_kubeconfig(path: Path, text: bytes, previous: bytes) -> None:
 def _merged(path: Path, found: bytes, text: bytes, previous: bytes) -> bytes:
     import yaml
 
+    from podwire.emulator.kube.manifests.writer.documents import write_yaml
+
     new, old = yaml.safe_load(text), yaml.safe_load(previous) or {}
     try:
         document: dict[str, Any] = yaml.safe_load(found) or {}
@@ -49,4 +51,4 @@ def _merged(path: Path, found: bytes, text: bytes, previous: bytes) -> bytes:
             new[key] = [ours, *(entry for entry in entries if entry["name"] not in names)]
     except (yaml.YAMLError, AttributeError, KeyError, TypeError):
         raise UsageError(f"{path}: is not a valid kubeconfig; repair or delete it") from None
-    return yaml.safe_dump({**document, **new}, sort_keys=False).encode()
+    return write_yaml({**document, **new}).encode()

@@ -7,18 +7,14 @@ Each start writes two; importing a YAML library would take longer than creating 
 from __future__ import annotations
 
 import base64
-import json
-import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
+
+from podwire.emulator.kube.manifests.writer.inline import Unquoted, inline_yaml
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.state.pki import CertificateFiles
-
-_PLAIN: Final = re.compile(r"[A-Za-z][\w./:-]*\w", re.ASCII)
-# What is no string in YAML 1.1, though it looks like one.
-_WORDS: Final = frozenset({"true", "false", "yes", "no", "on", "off", "null"})
 
 
 def render_kubeconfig(
@@ -63,6 +59,4 @@ current-context: {name}
 
 
 def _scalar(text: str) -> str:
-    """A string in YAML, in quotes if it could be anything else."""
-    is_plain = _PLAIN.fullmatch(text) and text.lower() not in _WORDS
-    return text if is_plain else json.dumps(text)
+    return inline_yaml(text, Unquoted.NAMES_AND_URLS)

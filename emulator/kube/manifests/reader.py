@@ -71,6 +71,8 @@ class Reader:
         self.warnings = Warnings()
         # Whether there was a list with a kind or an apiVersion, even an empty one.
         self.has_lists = False
+        # Of the latest entry, from 1.
+        self.document_number = 0
         self._budget = budget
         # The places of the items that wait for the end of their list, by their ``id``.
         self._places: dict[int, TextPosition] = {}
@@ -121,6 +123,7 @@ class Reader:
             except NotJsonError as error:
                 budget.objects, budget.values, budget.size = objects, values, size
                 del self.warnings.found[warnings:]
+                self.document_number -= 1
                 return _JsonEnd(cursor.rest, yielded, error)
             except LimitError as error:
                 raise TooLargeError(cursor.place(), str(error.problem)) from None
@@ -156,6 +159,7 @@ class Reader:
 
     def _read_document(self, cursor: Cursor) -> Iterator[Entry]:
         self._places.clear()
+        self.document_number += 1
         for value, place in self._read_objects(cursor):
             yield Entry(cursor.detached(value), place)
 

@@ -36,6 +36,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.manifests.writer.inline import inline_yaml
 from podwire.emulator.testing.schedule import faults_with_blocks, read_timetable
 from podwire.emulator.testing.search.core.scope import Arguments
 from podwire.emulator.testing.search.core.steps import (
@@ -107,17 +108,17 @@ class Replay(NamedTuple):
         for name in _FIELDS:
             value = getattr(self, name)
             if value is not None:
-                lines.append(f"{name}: {_quoted(value)}")
+                lines.append(f"{name}: {inline_yaml(value)}")
         if self.failure is not None:
             lines.append("failure:")
             for name, value in self.failure._asdict().items():
                 if value:
-                    lines.append(f"  {name}: {_quoted(value)}")
+                    lines.append(f"  {name}: {inline_yaml(value)}")
         if self.chaos is not None:
             given = {name: names for name, names in self.chaos._asdict().items() if names}
-            lines.append(f"chaos: {_quoted(given)}")
+            lines.append(f"chaos: {inline_yaml(given)}")
         if self.pod_nodes:
-            lines.append(f"pod_nodes: {_quoted(dict(self.pod_nodes))}")
+            lines.append(f"pod_nodes: {inline_yaml(dict(self.pod_nodes))}")
         lines.append("faults:" if self.steps else "faults: []")
         for step in in_order(self.steps):
             entry = step.entry()
@@ -143,17 +144,9 @@ def _anchor_lines(steps: Sequence[Step]) -> list[str]:
             continue
         line, hit, offset_us = step.anchor
         fields = {"fault": number, **line._asdict(), "hit": hit, "offset_us": offset_us}
-        pairs = [f"{name}: {_quoted(value)}" for name, value in fields.items()]
+        pairs = [f"{name}: {inline_yaml(value)}" for name, value in fields.items()]
         lines.append("- {" + ", ".join(pairs) + "}")
     return ["anchors:", *lines] if lines else []
-
-
-def _quoted(value: object) -> str:
-    """Return a value as YAML on one line, with escapes for unprintable characters."""
-    characters = []
-    for character in json.dumps(value, ensure_ascii=False):
-        characters.append(character if character.isprintable() else f"\\U{ord(character):08x}")
-    return "".join(characters)
 
 
 def schedule_text(steps: Sequence[Step]) -> str:

@@ -3,67 +3,62 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final
-
-import yaml
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.resources.kinds import API_VERSION, KINDS
 from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.files.yamltext import repeated_key, syntax_error
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.manifests.collector import new_budget
+from podwire.emulator.kube.manifests.cursor import ManifestError, TooLargeError
+from podwire.emulator.kube.manifests.reader import Reader
+from podwire.emulator.kube.manifests.writer.documents import CALICOCTL, write_yaml
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from podwire.agents.calico.resources.kinds import Resource
 
-_STRING: Final = "tag:yaml.org,2002:str"
 # Cluster-specific metadata that ``get --export`` leaves out.
 _OF_ONE_CLUSTER = ("namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
-def read_documents(text: str) -> list[Resource]:
-    """Every resource of a file: YAML documents, lists of resources, or JSON.
+def read_documents(text: str, warn: Callable[[str], None]) -> list[Resource]:
+    """Return every resource of a file, as kubectl reads it; a key must not have two values.
 
     Raises UsageError that names the invalid document and its error.
     """
-    found: list[Resource] = []
+    reader = Reader(text, new_budget())
     try:
-        documents = load_yaml(text)
-    except UsageError as error:
+        found = [(entry.value, reader.document_number) for entry in reader.entries()]
+    except TooLargeError as error:
         raise UsageError(f"yaml: {error}") from None
-    try:
-        for number, document in enumerate(documents, 1):
-            if document is not None:
-                found += _flatten(document, f"document {number}")
-    except RecursionError:
-        raise UsageError("yaml: nested too deeply") from None
-    return found
+    except ManifestError as error:
+        raise UsageError(f"yaml: {syntax_error(text) or error}") from None
+    if reader.warnings.found and (problem := repeated_key(text)):
+        raise UsageError(f"yaml: {problem}")
+    for place, warning in reader.warnings.found:
+        warn(f"{place}: {warning}")
+    return [_checked(value, f"document {number}") for value, number in found]
 
 
-def _flatten(value: Any, where: str) -> list[Resource]:
-    if isinstance(value, list):
-        return [each for item in value for each in _flatten(item, where)]
+def _checked(value: Any, where: str) -> Resource:
     if not isinstance(value, dict):
         raise UsageError(f"{where}: expected a resource, found {type(value).__name__}")
     kind = value.get("kind")
     if not isinstance(kind, str) or not kind:
         raise UsageError(f"{where}: kind is missing")
     version = value.get("apiVersion")
-    if version != API_VERSION:
-        raise UsageError(_unknown_type(where, kind, version))
-    if kind.endswith("List") and isinstance(value.get("items"), list):
-        inherited = {"kind": kind.removesuffix("List"), "apiVersion": version}
-        items = [item for item in value["items"] if isinstance(item, dict)]
-        return [each for item in items for each in _flatten({**inherited, **item}, where)]
-    if kind not in KINDS:
-        raise UsageError(_unknown_type(where, kind, version))
+    if version != API_VERSION or kind not in KINDS:
+        raise UsageError(f"{where}: Unknown resource type ({kind}) and/or version ({version})")
+    for field in ("name", "namespace"):
+        if isinstance(dig(value, "metadata", field), bool):
+            raise UsageError(
+                f"{where}: metadata.{field} must be a string, not a boolean; put it in quotes"
+            )
     check_fields(value, where)
-    return [value]
-
-
-def _unknown_type(where: str, kind: str, version: object) -> str:
-    return f"{where}: Unknown resource type ({kind}) and/or version ({version})"
+    return value
 
 
 def check_fields(resource: Resource, where: str) -> None:
@@ -105,30 +100,7 @@ def exported(resource: Resource) -> Resource:
 def to_yaml(resources: Sequence[Resource]) -> str:
     """One resource, or a list of several, formatted as by Go's encoder."""
     value = resources[0] if len(resources) == 1 else list(resources)
-    return yaml.dump(
-        value,
-        Dumper=_Dumper,
-        default_flow_style=False,
-        sort_keys=True,
-        allow_unicode=True,
-        width=float("inf"),
-    )
-
-
-class _Dumper(yaml.SafeDumper):
-    """Quotes strings that would be parsed as another type; uses blocks for multi-line strings."""
-
-    def ignore_aliases(self, data: object) -> bool:
-        return True
-
-
-def _text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    plain = dumper.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]
-    style = None if plain == _STRING else '"'
-    return dumper.represent_scalar(_STRING, text, style="|" if "\n" in text else style)
-
-
-_Dumper.add_representer(str, _text)
+    return write_yaml(value, CALICOCTL)
 
 
 def to_json(resources: Sequence[Resource]) -> str:

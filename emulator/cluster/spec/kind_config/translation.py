@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import yaml
-
-from podwire.emulator.base.files.yamlloader import Loader
 from podwire.emulator.cluster.spec.cluster_file import API_VERSION
 from podwire.emulator.cluster.spec.default_networks import DEFAULT_NODE_NETWORK, FIRST_NODE_OFFSET
 from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
@@ -23,6 +20,7 @@ from podwire.emulator.cluster.spec.kind_config.validation import (
     validated,
 )
 from podwire.emulator.cluster.spec.plan import API_PORT
+from podwire.emulator.kube.manifests.writer.documents import CLUSTER_FILE, write_yaml
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
@@ -44,12 +42,6 @@ _NODE_PREFIX: Final = {4: 24, 6: 64}
 _MAX_SUBNET_BITS: Final = 16
 # Nodes are in the first of these that overlaps neither the pods' nor the Services' subnet.
 _NODE_NETWORKS: Final = (DEFAULT_NODE_NETWORK, "192.168.240.0/22", "10.255.240.0/22")
-
-
-class _Dumper(yaml.SafeDumper):
-    """Quotes the strings that the loader of cluster files would read as numbers, such as 1e3."""
-
-    yaml_implicit_resolvers = Loader.yaml_implicit_resolvers
 
 
 class Translation:
@@ -97,9 +89,7 @@ class Translation:
 
     def text(self) -> str:
         """The cluster file, with a comment for each setting that it does not carry."""
-        text = yaml.dump(
-            self._file, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=1000
-        )
+        text = write_yaml(self._file, CLUSTER_FILE)
         # Field names come from the user and may contain line breaks.
         notes = (ascii(line)[1:-1].replace("\\'", "'") for line in self.unsupported + self.warnings)
         return text + "".join(f"# {note}\n" for note in notes)

@@ -11,12 +11,11 @@ that field's text or YAML, with a little context::
 
 from __future__ import annotations
 
-import json
-import re
 from difflib import SequenceMatcher
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.changes.differences import Difference, is_same, is_text
+from podwire.emulator.kube.manifests.writer.inline import Unquoted, inline_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,9 +31,6 @@ MAX_INLINE_CHARACTERS: Final = 72
 # The unchanged lines around a change; fewer if the diff would be too long.
 CONTEXT_LINES: Final = 2
 _GAP: Final = "  ..."
-# A string that YAML reads as itself without quotes, also inside of brackets.
-_PLAIN: Final = re.compile(r"(?:--)?[A-Za-z/][\w./=-]*|\d+\.\d+\.[\d./]+")
-_KEYWORDS: Final = frozenset(("true", "false", "null", "yes", "no", "on", "off", "y", "n"))
 
 
 def diff_of(write: Write) -> list[str]:
@@ -121,15 +117,7 @@ def _labelled(label: str, value: Any) -> Iterator[str]:
 
 
 def _inline(value: Any) -> str:
-    """Return a value in YAML's flow style."""
-    if isinstance(value, dict):
-        entries = (f"{_inline(key)}: {_inline(value[key])}" for key in sorted(value))
-        return f"{{{', '.join(entries)}}}"
-    if isinstance(value, list):
-        return f"[{', '.join(map(_inline, value))}]"
-    if isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _KEYWORDS:
-        return value
-    return json.dumps(value, ensure_ascii=False)
+    return inline_yaml(value, Unquoted.ARGUMENTS, sort_keys=True)
 
 
 def _changed_lines(before: list[str], after: list[str]) -> list[str]:

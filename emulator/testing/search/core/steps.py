@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
-import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.kube.manifests.writer.inline import Unquoted, inline_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -16,9 +15,6 @@ if TYPE_CHECKING:
 # All times of a schedule are whole microseconds.
 MS: Final = 1_000
 SECOND: Final = 1_000_000
-# Names and durations, which YAML reads as strings without quotes, except for these words.
-_PLAIN_STRING: Final = re.compile(r"[a-z][\w./-]*|\d+(\.\d+)?(us|ms|s)")
-_YAML_WORDS: Final = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
 
 
 def normalized(code: str) -> str:
@@ -112,17 +108,7 @@ def duration_text(microseconds: int) -> str:
 
 def entry_line(entry: Mapping[str, Any]) -> str:
     """Return an entry as one line of a YAML list."""
-    fields = [f"{key}: {_yaml(value)}" for key, value in entry.items()]
-    return "- {" + ", ".join(fields) + "}"
-
-
-def _yaml(value: object) -> str:
-    """Return a value in YAML's flow style, with quotes only where they may be needed."""
-    if isinstance(value, list):
-        return f"[{', '.join(map(_yaml, value))}]"
-    if isinstance(value, str) and _PLAIN_STRING.fullmatch(value) and value not in _YAML_WORDS:
-        return value
-    return json.dumps(value)
+    return f"- {inline_yaml(dict(entry), Unquoted.NAMES_AND_DURATIONS)}"
 
 
 def in_order(steps: Iterable[Step]) -> tuple[Step, ...]:

@@ -721,3 +721,23 @@ async def test_an_invalid_stored_value_blanks_only_its_cell() -> None:
         "NAME   ORDER   SELECTOR   \na                         \nb                         \n"
         "c      7.5     x          \n\n"
     )
+
+
+async def test_exported_yaml_is_applied_unchanged() -> None:
+    terminal = Terminal()
+    terminal.files["pool"] = POOL.replace("extra", "extra, labels: {a: '12345e2', b: 'y'}")
+    export = ("get", "ippool", "extra", "-o", "yaml", "--export")
+    await terminal.ok("apply", "-f", "pool")
+    exported = terminal.files["pool"] = await terminal.ok(*export)
+    assert 'a: "12345e2"\n    b: "y"\n' in exported
+    await terminal.ok("apply", "-f", "pool")
+    assert await terminal.ok(*export) == exported
+
+
+async def test_files_are_read_as_by_kubectl_but_without_repeated_keys() -> None:
+    terminal = Terminal()
+    terminal.files["pool"] = POOL.replace("true", "y")
+    await terminal.ok("apply", "-f", "pool")
+    assert "natOutgoing: true" in await terminal.ok("get", "ippool", "extra", "-o", "yaml")
+    terminal.files["pool"] = POOL + POOL.replace("extra", "other")
+    assert "already set in map" in await terminal.fails("apply", "-f", "pool")

@@ -3,65 +3,17 @@
 from __future__ import annotations
 
 import json
-import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
-import yaml
-
-from podwire.emulator.kube.manifests.scalars import plain_scalar
+from podwire.emulator.kube.manifests.writer.documents import KUBECTL, OLD_KUBECTL, write_yaml
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
-
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
-# Longer lines were folded until about 2020.
-OLD_WIDTH: Final = 80
-
-
-class _Dumper(yaml.SafeDumper):
-    """Quotes text that would be read as something else, and writes lines as they are."""
-
-    quotes_times = True
-
-    def ignore_aliases(self, data: Any) -> bool:
-        return True
-
-
-class _OldDumper(_Dumper):
-    quotes_times = False
-
-
-def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    tag = "tag:yaml.org,2002:str"
-    if "\n" in text:
-        return dumper.represent_scalar(tag, text, style="|")
-    if not dumper.quotes_times and _TIME.fullmatch(text):
-        return dumper.represent_scalar("tag:yaml.org,2002:timestamp", text)
-    resolve: Callable[..., str] = dumper.resolve
-    seems = resolve(yaml.ScalarNode, text, (True, False))
-    # PyYAML has a special tag for "*", "&" and "!", which Go writes in single quotes.
-    is_other = seems not in (tag, "tag:yaml.org,2002:yaml") or not isinstance(
-        plain_scalar(text), str
-    )
-    return dumper.represent_scalar(tag, text, style='"' if is_other else None)
-
-
-_Dumper.add_representer(str, _represent_text)
 
 
 def to_yaml(obj: Any, release: Release) -> str:
     """The YAML of an object."""
-    old = not release.is_current
-    text: str = yaml.dump(
-        obj,
-        Dumper=_OldDumper if old else _Dumper,
-        width=OLD_WIDTH if old else float("inf"),
-        allow_unicode=True,
-        default_flow_style=False,
-    )
-    return text
+    return write_yaml(obj, KUBECTL if release.is_current else OLD_KUBECTL)
 
 
 def to_json(obj: Any) -> str:
