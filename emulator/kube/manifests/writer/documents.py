@@ -61,12 +61,18 @@ def write_yaml(value: object, style: Style = CONFIG_FILE) -> str:
 
 class _Representer(yaml.representer.SafeRepresenter):
     def __init__(self, style: Style) -> None:
-        flow_style: Any = None if style.inlines_leaves else False
-        super().__init__(default_flow_style=flow_style, sort_keys=style.sorts_keys)
+        super().__init__(sort_keys=style.sorts_keys)
         self._style = style
 
     def ignore_aliases(self, data: Any) -> bool:
         return self._style.imitates_go or bool(super().ignore_aliases(data))
+
+    def represent_data(self, data: Any) -> yaml.Node:
+        node = super().represent_data(data)
+        if self._style.inlines_leaves and isinstance(node, yaml.CollectionNode):
+            items = data.values() if isinstance(data, dict) else data
+            node.flow_style = not any(isinstance(each, dict | list | tuple) for each in items)
+        return node
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
         if not self._style.quotes_times and _TIME.fullmatch(data):

@@ -23,6 +23,7 @@ from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.agents.calico.resources.net import read_ip
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.manifests.writer.documents import write_yaml
 from tests.support.networks.calico_memory import MemoryDatastore
 
 if TYPE_CHECKING:
@@ -412,7 +413,7 @@ V3 = "projectcalico.org/v3"
 
 
 def document(kind: str, name: str, spec: object, **metadata: object) -> str:
-    return yaml.safe_dump(
+    return write_yaml(
         {"apiVersion": V3, "kind": kind, "metadata": {"name": name, **metadata}, "spec": spec}
     )
 
