@@ -1,8 +1,11 @@
 """The time limit of ``podwire learn replay``."""
 
+import time
+
 import pytest
 
-from podwire.emulator.browser.time_limit import default_limit_s
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.browser.time_limit import cpu_time_limit, default_limit_s
 from podwire.emulator.cli.main import main
 
 
@@ -18,3 +21,15 @@ def test_an_invalid_or_misplaced_limit_is_rejected(
 ) -> None:
     assert main(["learn", action, "file", f"--time-limit={limit}"]) == 2
     assert "podwire: --time-limit" in capsys.readouterr().err
+
+
+def test_code_that_never_yields_is_interrupted() -> None:
+    give_up_at = time.process_time() + 10
+
+    def spin() -> None:
+        while time.process_time() < give_up_at:
+            pass
+
+    with pytest.raises(PodwireError, match="time limit"), cpu_time_limit(0.01):
+        spin()
+    assert time.process_time() < give_up_at
