@@ -14,7 +14,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
 _ABANDONED: Final[weakref.WeakSet[threading.Thread]] = weakref.WeakSet()
 
@@ -23,6 +23,13 @@ def abandon_at_exit(threads: Iterable[threading.Thread]) -> None:
     """Keep the interpreter from waiting for these threads when it exits."""
     _ABANDONED.update(threads)
     _register()
+
+
+def call_before_joining(callback: Callable[[], None]) -> None:
+    """Call a function at exit, before Python waits for threads; ``atexit`` runs only after that."""
+    with contextlib.suppress(RuntimeError):  # the interpreter is already exiting
+        _register()  # the callback may abandon threads
+        threading._register_atexit(callback)  # type: ignore[attr-defined]
 
 
 @functools.cache
@@ -34,6 +41,8 @@ def _register() -> None:
 
 
 def _mark_all_finished() -> None:
+    if not _ABANDONED:
+        return
     for thread in list(_ABANDONED):
         if thread.is_alive():
             _mark_finished(thread)

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import os
 import random
 import signal
 import threading
+import traceback
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from podwire.emulator.base.cpython.abandoned_threads import call_before_joining
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
@@ -29,6 +33,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
 
 T = TypeVar("T")
+
+# The simulations that have not been closed, each with the process and the thread that created it.
+_OPEN: Final[dict[Simulation, tuple[int, threading.Thread]]] = {}
 
 
 def default_jitter_us(seed: int) -> int | None:
@@ -83,6 +90,8 @@ class Simulation:
         self._interruption: BaseException | None = None
         self._runner = asyncio.Runner(loop_factory=lambda: self.loop)
         self.until_closed.enter_context(entropy.seeded_random(seed))
+        _OPEN[self] = os.getpid(), threading.current_thread()
+        _register_exit_handler()
 
     def __enter__(self) -> Self:
         return self
@@ -153,9 +162,27 @@ class Simulation:
 
     def close(self) -> None:
         """Cancel the remaining tasks, close the loop and restore the standard library."""
+        if _OPEN.pop(self, None) is None:
+            return
         with self.until_closed, contextlib.closing(self.threads):
             try:
                 self.threads.run_ready()
             finally:
                 with member_of(self):
                     self._runner.close()
+
+
+@functools.cache
+def _register_exit_handler() -> None:
+    call_before_joining(_close_all)
+
+
+def _close_all() -> None:
+    """Otherwise Python waits for their threads forever, and 3.11 can crash in their coroutines."""
+    for simulation, (process, thread) in reversed(_OPEN.copy().items()):
+        is_in_use = thread is not threading.current_thread() and thread.is_alive()
+        if process == os.getpid() and not is_in_use and not simulation.loop.is_running():
+            try:
+                simulation.close()
+            except Exception:  # it would skip the rest of Python's shutdown of threads
+                traceback.print_exc()

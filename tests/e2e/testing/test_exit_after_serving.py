@@ -1,4 +1,4 @@
-"""No thread of served code keeps Python from exiting."""
+"""Neither a thread of served code nor an open simulation keeps Python from exiting."""
 
 from __future__ import annotations
 
@@ -25,3 +25,28 @@ def test_python_exits_although_a_native_call_never_returns() -> None:
     command = [sys.executable, "-c", SCRIPT]
     result = subprocess.run(command, cwd=ROOT, timeout=60, capture_output=True, check=False)
     assert (result.returncode, result.stderr) == (0, b"")
+
+
+LEFT_OPEN = """
+import asyncio, threading, time
+from podwire.emulator.testing.simulation.simulation import Simulation
+
+async def wait():
+    try:
+        await asyncio.Queue().get()
+    except asyncio.CancelledError:
+        print("cancelled")
+
+async def main():
+    tasks = [asyncio.create_task(each) for each in (wait(), asyncio.to_thread(time.sleep, 999))]
+    await asyncio.sleep(1)
+    return tasks
+
+tasks = Simulation(1).run(main())
+"""
+
+
+def test_an_open_simulation_is_closed_at_exit() -> None:
+    command = [sys.executable, "-c", LEFT_OPEN]
+    result = subprocess.run(command, timeout=60, capture_output=True, check=False)
+    assert (result.returncode, result.stdout, result.stderr) == (0, b"cancelled\n", b"")
