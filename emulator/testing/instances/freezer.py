@@ -1,8 +1,8 @@
 """Holds back the event loop's callbacks that belong to stopped served code.
 
 Every step of a task and every timer passes through the loop's queue of ready callbacks, with the
-context that identifies its pod.  While served code is stopped, a filtering queue replaces that
-queue.  At all other times the loop is unchanged, unless a search observes its callbacks.
+context that identifies its pod.  While served code is stopped, or the callbacks are observed, a
+filtering queue replaces that queue.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import contextvars
 import sys
 import warnings
 import weakref
-from collections import deque
+from collections import Counter, deque
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.testing.patches.installer import assign
@@ -31,7 +31,8 @@ class _Filter(deque[asyncio.Handle]):
         self.held: dict[Hashable, dict[int, asyncio.Handle]] = {}
         # The owners whose callbacks never run again.
         self.discarded: weakref.WeakSet[Any] = weakref.WeakSet()
-        self.observer: Callable[[contextvars.Context], None] | None = None
+        # How often each observer has been added.
+        self.observers: Counter[Callable[[contextvars.Context], None]] = Counter()
         # The loop has already counted the callbacks, so it gets a cancelled one instead.
         self._skipped = asyncio.Handle(int, (), loop, contextvars.Context())
         self._skipped.cancel()
@@ -45,8 +46,8 @@ class _Filter(deque[asyncio.Handle]):
             return self._skipped
         held = self.held.get(owner)
         if held is None:
-            if self.observer is not None:
-                self.observer(handle._context)
+            for observer in self.observers:
+                observer(handle._context)
             return handle  # type: ignore[no-any-return]
         held[id(handle)] = handle
         return self._skipped
@@ -76,7 +77,19 @@ def observe(
     observer: Callable[[contextvars.Context], None],
 ) -> None:
     """Pass the context of each callback to ``observer``, just before the callback runs."""
-    _filter_of(loop, variable).observer = observer
+    _filter_of(loop, variable).observers[observer] += 1
+
+
+def stop_observing(loop: Any, observer: Callable[[contextvars.Context], None]) -> None:
+    """Undo one call of ``observe``."""
+    loop._ready.observers -= Counter([observer])
+    _remove_unused_filter(loop)
+
+
+def _remove_unused_filter(loop: Any) -> None:
+    ready = loop._ready
+    if not (ready.held or ready.discarded or ready.observers):
+        _replace_queue(loop, deque())
 
 
 def _filter_of(loop: Any, variable: contextvars.ContextVar[Any]) -> _Filter:
@@ -90,8 +103,7 @@ def release(loop: Any, owner: Hashable) -> None:
     ready = getattr(loop, "_ready", None)
     if isinstance(ready, _Filter):
         ready.extend(ready.held.pop(owner, {}).values())
-        if not ready.held and not ready.discarded and ready.observer is None:
-            _replace_queue(loop, deque())
+        _remove_unused_filter(loop)
 
 
 def discard(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> None:

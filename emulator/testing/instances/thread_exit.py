@@ -23,7 +23,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.instances import native_locks
+from podwire.emulator.testing.instances import activity, native_locks
 from podwire.emulator.testing.instances.holdings import THREAD_HOLDINGS
 from podwire.emulator.testing.instances.instance import CURRENT, Killed, outside_pods
 from podwire.emulator.testing.instances.shared_local import SharedLocal
@@ -80,6 +80,7 @@ def run_killable(instance: Instance, job: Callable[[], Any]) -> Any:
     _THIS.instance, _THIS.bottom = instance, sys._getframe()
     instance.threads.add(ident)
     try:
+        activity.switch_to(instance)
         return job()
     finally:
         instance.ending_threads.add(ident)
@@ -88,6 +89,7 @@ def run_killable(instance: Instance, job: Callable[[], Any]) -> Any:
         if afterwards is not None:
             sys.settrace(tracer)
             outside_pods().run(afterwards.close)
+        activity.switch_to(None)
         if instance.kills_threads:
             others = (instance.threads - {ident}) | {instance.loop_thread}
             outside_pods().run(THREAD_HOLDINGS.release, instance, except_threads=others)
@@ -110,6 +112,18 @@ def exit_if_crashed() -> None:
 
 def wait_killably(attempt: Callable[[float], bool], timeout: float | None) -> bool:
     """Wait in real time, in steps between which the death of its instance ends the thread."""
+    exit_if_crashed()
+    if attempt(0):
+        return True
+    instance = activity.switch_to(None)
+    try:
+        return _wait_in_steps(attempt, timeout)
+    finally:
+        if _THIS.afterwards is None:  # an ending thread cannot call other modules
+            activity.switch_to(instance)
+
+
+def _wait_in_steps(attempt: Callable[[float], bool], timeout: float | None) -> bool:
     deadline = math.inf if timeout is None else time.monotonic() + timeout
     while True:
         exit_if_crashed()

@@ -2,6 +2,8 @@
 
 A key is the dotted name of a module or class, a colon, and the names of attributes.  Documented
 extension points (import and audit hooks, the log record factory) are not patches.
+
+The table does not grow: ``Cluster.run`` is the answer to further differences from a process.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ _ENTROPY: Final = "derives randomness from the seed"
 _CERTIFICATES: Final = "checks the dates of certificates by the virtual clock too"
 _SHARED: Final = "makes a shared client replace the pooled connection of another pod"
 _NATIVE: Final = "rejects a client whose C code would use the host's network"
-_LOADING: Final = "checks the network calls and the files of native code that is loaded later"
+_LOADING: Final = "checks the network calls of native code that is loaded later"
 _CHILDREN: Final = "warns that a process is not in the pod, or rejects it in virtual time"
 _ERRORS: Final = "reports the unhandled exceptions of served code"
 _SIGNALS: Final = "keeps the signals of served code and of the test process apart"

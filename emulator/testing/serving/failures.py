@@ -8,6 +8,7 @@ import functools
 import traceback
 from typing import Any, Final
 
+from podwire.emulator.testing.instances import activity
 from podwire.emulator.testing.instances.errors import has_users_assertion
 from podwire.emulator.testing.instances.instance import (
     CURRENT,
@@ -34,6 +35,8 @@ def _run_once(original: Hook) -> None:
         else:
             instance.log(f"{error.code}\n")
             instance.exit(1)
+    finally:
+        activity.switch_to(None)  # the loop waits next
 
 
 def _create_task(original: Hook, *args: Any, **options: Any) -> Any:

@@ -14,7 +14,9 @@ from podwire.emulator.testing.serving.environment import ENVIRONMENT
 from podwire.emulator.testing.serving.exit_handlers import EXIT_HANDLERS
 from podwire.emulator.testing.serving.failures import ERRORS, EXITS
 from podwire.emulator.testing.serving.files import files_in_pods
+from podwire.emulator.testing.serving.files.native import tracking_files
 from podwire.emulator.testing.serving.in_cluster import IN_CLUSTER
+from podwire.emulator.testing.serving.network import native_code
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
 from podwire.emulator.testing.serving.signals import LOOP_SIGNALS, SIGNALS
 from podwire.emulator.testing.serving.threads import threads_in_pods
@@ -56,6 +58,8 @@ class Replicas:
             hooks += [ENVIRONMENT.installed(), EXIT_HANDLERS.installed()]
             hooks += [SIGNALS.installed(), LOOP_SIGNALS.installed(loop), IN_CLUSTER.installed()]
             hooks += [prepared_for_crashes()]
+            if native_code.is_enabled():
+                hooks.append(tracking_files(loop))
             for each in (*hooks, *([EXITS.installed(loop)] if can_hold(loop) else [])):
                 stack.enter_context(each)
             stack.callback(self._older.drop_strong_references)

@@ -12,6 +12,7 @@ import math
 import time
 from typing import Any, Final
 
+from podwire.emulator.testing.instances import activity
 from podwire.emulator.testing.instances.instance import CURRENT, State
 from podwire.emulator.testing.instances.thread_exit import exit_if_crashed, killed_thread
 from podwire.emulator.testing.patches.installer import PatchSet
@@ -38,25 +39,27 @@ def pause_if_stopped() -> None:
 
 
 def _sleep(real: Any, seconds: float, /) -> None:
-    if CURRENT.get() is not None:
-        end = time.monotonic() + seconds
-        while seconds > POLL_S:
-            pause_if_stopped()
-            real(POLL_S)
-            seconds = max(0, end - time.monotonic())
-    real(seconds)
-    pause_if_stopped()
+    with activity.Waiting():
+        if CURRENT.get() is not None:
+            end = time.monotonic() + seconds
+            while seconds > POLL_S:
+                pause_if_stopped()
+                real(POLL_S)
+                seconds = max(0, end - time.monotonic())
+        real(seconds)
+        pause_if_stopped()
 
 
 def between_pauses(real: Any, /, *args: Any, **options: Any) -> Any:
     """Call a function that may block; a stopped thread neither enters nor leaves it."""
     if options.get("block") is False:  # logging does this while it holds a shared lock
         return real(*args, **options)
-    pause_if_stopped()
-    try:
-        return real(*args, **options)
-    finally:
+    with activity.Waiting():
         pause_if_stopped()
+        try:
+            return real(*args, **options)
+        finally:
+            pause_if_stopped()
 
 
 def _unless_crashed(real: Any, /, *args: Any, **options: Any) -> Any:

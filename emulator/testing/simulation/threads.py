@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.cpython.abandoned_threads import abandon_at_exit
 from podwire.emulator.base.cpython.interrupts import request_exit
 from podwire.emulator.net.sim.loop import StalledError
+from podwire.emulator.testing.instances import activity
 from podwire.emulator.testing.instances.instance import CURRENT, State
 from podwire.emulator.testing.instances.thread_exit import killed_thread
 from podwire.emulator.testing.patches.installer import assign
@@ -143,15 +144,16 @@ class Threads:
         """Block until a condition holds, the virtual deadline passes or the simulation ends."""
         worker = THREAD.worker
         if worker is None:
-            with member_of(None):
+            with member_of(None), activity.Waiting():
                 self._block_loop(condition, deadline)
             return
         if not worker.is_released:
             self._note_call(worker, deadline)
             worker.can_continue, worker.deadline = condition, deadline
             worker.owner = CURRENT.get()
-            worker.paused.release()
-            _acquire(worker.resumed)
+            with activity.Waiting():
+                worker.paused.release()
+                _acquire(worker.resumed)
             if worker.is_stopped and not worker.is_released:
                 raise killed_thread()
             if worker.owner is not None:

@@ -11,6 +11,7 @@ import struct
 import subprocess
 import sys
 import threading
+import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -65,8 +66,9 @@ def is_locked(path: Path) -> bool:
     return False
 
 
+@pytest.mark.parametrize("kind", ["task", "thread"])
 def test_a_crash_releases_only_the_native_locks_of_its_pod(
-    tmp_path: Path, reports: list[ServedError]
+    tmp_path: Path, reports: list[ServedError], kind: str
 ) -> None:
     opened: dict[str, int] = {}
 
@@ -76,26 +78,33 @@ def test_a_crash_releases_only_the_native_locks_of_its_pod(
             assert LIBC.flock(opened[name], fcntl.LOCK_EX) == 0
             assert LIBC.lockf(opened[name], os.F_LOCK, ctypes.c_long(0)) == 0
 
-    async def main() -> None:
+    async def task() -> None:
+        await asyncio.sleep(1 - time.monotonic() % 1)  # both replicas continue at the same instant
         lock(os.environ["HOSTNAME"])
         await asyncio.sleep(FOREVER_S)
 
+    def thread() -> None:
+        time.sleep(1 - time.monotonic() % 1)
+        lock(os.environ["HOSTNAME"])
+        time.sleep(FOREVER_S)
+
     async def check(cluster: Cluster) -> None:
-        async with cluster.serve(main, name="dead"), cluster.serve(main, name="living"):
+        async with cluster.serve(task if kind == "task" else thread, name="app", replicas=2):
+            await asyncio.sleep(2)
             lock("test")
-            async with cluster.crash("dead"):
+            async with cluster.crash("app-0"):
                 locked = {name for name in opened if is_locked(tmp_path / name)}
-                assert locked == {"living", "test"}
+                assert locked == {"app-1", "test"}
 
     in_virtual_time(check)
     for number in opened.values():
         os.close(number)
     (report,) = reports
-    assert f"native code (ctypes) keeps {tmp_path / 'dead'} open" in report.text
+    assert f"native code keeps {tmp_path / 'app-0'} open" in report.text
     assert "run()" in report.text
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("real-task", "real-application")
 @pytest.mark.parametrize("kind", ["task", "thread", "application"])
 def test_a_crash_runs_no_native_destructor_and_warns_of_the_open_files(
     run: Callable[[Check], None],
@@ -140,7 +149,6 @@ def test_a_crash_runs_no_native_destructor_and_warns_of_the_open_files(
                 assert not is_locked(tmp_path / "data")
             await until_opened(2)
             assert results == [0, -1]
-            LIBC.fflush(None)
             assert contents(tmp_path) == {"data": "o", "journal": "", "marker": ""}
 
     def is_named(path: Path) -> bool:
@@ -182,7 +190,6 @@ print(len(select.select([listener], [], [], 0)[0]))
 """
 
 
-@pytest.mark.thorough
 def test_the_retries_of_a_background_thread_never_reach_the_host(library: Path) -> None:
     output, errors = run_python(DIALING, library)
     assert output == "0\n0\n"

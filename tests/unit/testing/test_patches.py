@@ -15,6 +15,7 @@ import pytest
 
 from podwire.emulator.base.cpython import tuning
 from podwire.emulator.testing.patches.installer import PatchSet, assign
+from podwire.emulator.testing.patches.table import TARGETS
 from podwire.emulator.testing.serving.network.libraries import LIBRARIES
 from podwire.emulator.testing.serving.threads import threads_in_pods
 from podwire.emulator.testing.simulation.simulation import Simulation
@@ -42,6 +43,11 @@ def library(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Library
     yield write
     for name in names:
         sys.modules.pop(name, None)
+
+
+def test_the_table_does_not_grow() -> None:
+    # Lower the number when a patch is removed.
+    assert len(TARGETS) == 262, "answer further differences from a process with Cluster.run()"
 
 
 def test_an_unlisted_target_is_rejected() -> None:

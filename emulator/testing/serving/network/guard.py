@@ -14,6 +14,7 @@ import sys
 from typing import Any, Final
 
 from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.serving.files import native
 from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.network.pod import host_text, known_addresses
 from podwire.emulator.testing.serving.network.processes import (
@@ -26,7 +27,9 @@ LOOKUP_EVENTS: Final = {"socket.getaddrinfo", "socket.gethostbyname"}
 REVERSE_EVENTS: Final = {"socket.gethostbyaddr", "socket.getnameinfo"}
 FORK_EVENTS: Final = {"os.fork", "os.forkpty"}
 PROCESS_EVENTS: Final = {"subprocess.Popen", "os.system", "os.posix_spawn", *FORK_EVENTS}
-EVENTS: Final = frozenset(SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | PROCESS_EVENTS)
+EVENTS: Final = (
+    native.OPENING_EVENTS | SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | PROCESS_EVENTS
+)
 # These modules run local tools such as ldconfig and uname, often while a library is imported.
 LOCAL_TOOL_USERS: Final = frozenset({"ctypes.util", "platform", "uuid"})
 # These modules fork only in order to run another program, as ``os.spawnv`` does.
@@ -57,7 +60,9 @@ def _audit(event: str, args: tuple[Any, ...], events: frozenset[str] = EVENTS) -
     # Python clears the module's variables when it exits.
     if event not in events or (instance := CURRENT.get()) is None:
         return
-    if event in SOCKET_EVENTS:
+    if event in native.OPENING_EVENTS:
+        native.note_event(event, args[0])
+    elif event in SOCKET_EVENTS:
         sock, address = args
         if is_internet(sock) and address is not None and not is_entrance(address):
             raise rejected(instance, f"{event}() for {address!r} on a plain socket")

@@ -8,8 +8,6 @@ C code raises no audit event, and a connection may be closed again before Python
 - A call on a library's background thread belongs to the code that last created a socket, a pipe or
   a thread in that library.  It fails in the same way.  The library may then repeat it forever, so
   that thread's calls for that address keep failing, also after the ``serve`` block.
-
-This module also starts and stops the interception of files, for ``files.native``.
 """
 
 from __future__ import annotations
@@ -26,7 +24,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
-from podwire.emulator.testing.serving.files.native import FILE_INTERCEPTOR
 from podwire.emulator.testing.serving.network.errors import is_first_report, rejected
 from podwire.emulator.testing.serving.network.guard import is_entrance
 from podwire.emulator.testing.serving.network.pod import known_addresses
@@ -140,14 +137,12 @@ _INTERCEPTOR: Final = Interceptor(_allows)
 def _load(original: Hook, *args: Any, **options: Any) -> Any:
     result = original(*args, **options)
     _INTERCEPTOR.add_new_libraries()
-    FILE_INTERCEPTOR.add_new_libraries()
     return result
 
 
 def _get_function(original: Hook, library: object, name: object) -> Any:
     function = original(library, name)
     _INTERCEPTOR.add_function(name, function)
-    FILE_INTERCEPTOR.add_function(name, function)
     return function
 
 
@@ -168,15 +163,13 @@ def checking_native_code() -> Generator[None]:
         return
     _BLOCKS.append(None)
     try:
-        _INTERCEPTOR.start()  # first, because they load libraries themselves
-        FILE_INTERCEPTOR.start()
+        _INTERCEPTOR.start()  # first, because it loads libraries itself
         with _LOADERS.installed():
             yield
     finally:
         _BLOCKS.pop()
         if not _BLOCKS:
             _INTERCEPTOR.stop()
-            FILE_INTERCEPTOR.stop()
             _USERS.clear()
 
 

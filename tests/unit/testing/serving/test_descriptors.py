@@ -96,7 +96,6 @@ def test_a_reused_number_is_left_alone(start: Start) -> None:
     os.close(writing)
 
 
-@pytest.mark.thorough
 def test_old_descriptors_are_closed_unless_a_module_refers_to_them(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
