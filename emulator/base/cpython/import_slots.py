@@ -16,7 +16,7 @@ import sys
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
 
 # Tags of the dynamic section.
 _PLTRELSZ, _STRTAB, _SYMTAB, _RELA, _RELASZ, _STRSZ, _JMPREL = 2, 5, 6, 7, 8, 10, 23
@@ -28,7 +28,10 @@ _RELOCATION: Final = struct.Struct("QQq")
 # Elf64_Sym: the name's offset, and the section that defines it, which is 0 for an import.
 _SYMBOL: Final = struct.Struct("IxxH16x")
 _RTLD_DI_LINKMAP: Final = 2
-_READ_AND_WRITE: Final = 3
+_PROT_WRITE: Final = 2
+_PROTECTIONS: Final = {"r": 1, "w": _PROT_WRITE, "x": 4}
+# The protection of each read-only page that has slots; their libraries are never unloaded.
+_READ_ONLY_PAGES: Final[dict[int, int]] = {}
 
 
 class _LinkMap(ctypes.Structure):
@@ -151,15 +154,58 @@ def _read_relocations(library: _LinkMap, tags: dict[int, int]) -> list[tuple[int
     return list(_RELOCATION.iter_unpack(tables))
 
 
-def make_writable(address: int) -> bool:
-    """Allow writes to a slot, which the linker may have protected; return whether that worked."""
-    page_size = os.sysconf("SC_PAGE_SIZE")
-    status: int = _linker().mprotect(address - address % page_size, page_size, _READ_AND_WRITE)
+def changeable(slots: list[Slot]) -> list[Slot]:
+    """Return those of a library's slots that may be passed to ``write``."""
+    pages = {_page_of(slot.address) for slot in slots}
+    usable = set()
+    for page, protection in _read_protections(pages).items():
+        if protection & _PROT_WRITE:
+            usable.add(page)
+        elif _protect(page, protection | _PROT_WRITE):
+            _protect(page, protection)
+            _READ_ONLY_PAGES[page] = protection
+            usable.add(page)
+    return [slot for slot in slots if _page_of(slot.address) in usable]
+
+
+def _read_protections(pages: set[int]) -> dict[int, int]:
+    found = {}
+    with open("/proc/self/maps", encoding="latin-1", newline="\n") as mappings:
+        for line in mappings:
+            addresses, permissions, _ = line.split(maxsplit=2)
+            start, end = (int(each, 16) for each in addresses.split("-"))
+            for page in pages:
+                if start <= page < end:
+                    found[page] = sum(_PROTECTIONS.get(letter, 0) for letter in permissions)
+    return found
+
+
+def _page_of(address: int) -> int:
+    return address - address % os.sysconf("SC_PAGE_SIZE")
+
+
+def _protect(page: int, protection: int) -> bool:
+    status: int = _linker().mprotect(page, os.sysconf("SC_PAGE_SIZE"), protection)
     return status == 0
 
 
-def exchange(address: int, value: int) -> int:
-    """Write a function's address into a slot, and return the previous one."""
-    slot = ctypes.c_size_t.from_address(address)
-    previous, slot.value = slot.value, value
-    return previous
+def read(address: int) -> int:
+    """Return the address of the function in a slot."""
+    return ctypes.c_size_t.from_address(address).value
+
+
+def write(contents: Mapping[int, int]) -> None:
+    """Write the addresses of functions into slots; a read-only page is writable only meanwhile.
+
+    The caller must keep other threads from calling ``write`` or ``changeable``.
+    """
+    pages = _READ_ONLY_PAGES.keys() & map(_page_of, contents)
+    try:
+        for page in pages:
+            if not _protect(page, _READ_ONLY_PAGES[page] | _PROT_WRITE):
+                raise OSError(f"cannot make the page at {page:#x} writable")
+        for address, function in contents.items():
+            ctypes.c_size_t.from_address(address).value = function
+    finally:
+        for page in pages:
+            _protect(page, _READ_ONLY_PAGES[page])

@@ -14,7 +14,6 @@ import ctypes
 import functools
 import os
 import sys
-import threading
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base import linux
@@ -84,7 +83,6 @@ class Interceptor:
 
     def __init__(self, allows: Callable[[Call], bool]) -> None:
         self._allows = allows
-        self._lock = threading.RLock()
         self._is_started = False
         self._slots = ChangedSlots()
         # The libraries that stay intercepted after ``stop``.
@@ -101,7 +99,7 @@ class Interceptor:
 
     def stop(self) -> None:
         """Restore the slots, except those of the libraries that were passed to ``keep``."""
-        with self._lock:
+        with self._slots.lock:
             self._is_started = False
             self._slots.restore(except_for={slot.address for slot in self._kept_slots()})
             self._functions.clear()
@@ -118,20 +116,22 @@ class Interceptor:
 
     def _fail_without_python(self) -> None:
         """Background threads outlive the interpreter, and can then run no callback."""
-        self._slots.restore(except_for={slot.address for slot in self._kept_slots()})
-        for slot in self._kept_slots():
-            is_outgoing = slot.function in _OUTGOING and slot.address in self._slots
-            function = _FAILING if is_outgoing else slot.function
-            self._slots.change(slot.address, c_function_address(function))
+        with self._slots.lock:
+            self._slots.restore(except_for={slot.address for slot in self._kept_slots()})
+            for slot in self._kept_slots():
+                is_outgoing = slot.function in _OUTGOING and slot.address in self._slots
+                function = _FAILING if is_outgoing else slot.function
+                self._slots.change(slot.address, c_function_address(function))
 
     def add_new_libraries(self) -> None:
         """Intercept the calls of the libraries that were loaded since ``start``."""
         if not self._is_started:
             return
-        for library in import_slots.loaded_libraries():
-            for slot in _network_slots(library):
-                if slot.function not in _SENDING:
-                    self._intercept(library, slot)
+        with self._slots.lock:
+            for library in import_slots.loaded_libraries():
+                for slot in _network_slots(library):
+                    if slot.function not in _SENDING:
+                        self._intercept(library, slot)
 
     def watch_sending(self, library: str) -> None:
         """Also intercept the calls with which a library sends datagrams."""
@@ -148,7 +148,7 @@ class Interceptor:
             self._intercept(CTYPES, slot)
 
     def _intercept(self, library: str, slot: import_slots.Slot) -> None:
-        with self._lock:
+        with self._slots.lock:
             if not self._is_started or slot.address in self._slots:
                 return
             key = library, slot.function
@@ -173,13 +173,13 @@ class Interceptor:
 
 @functools.cache
 def _network_slots(library: str) -> list[import_slots.Slot]:
-    """Return the writable slots of a library, or none if it does not use the network."""
+    """Return the changeable slots of a library, or none if it does not use the network."""
     if os.path.basename(library).startswith(_SKIPPED):
         return []
     slots = import_slots.imported_slots(library, _SIGNATURES)
     if all(slot.function in _PREPARING for slot in slots):
         return []
-    return [slot for slot in slots if import_slots.make_writable(slot.address)]
+    return import_slots.changeable(slots)
 
 
 def _prototype(function: str) -> Any:
