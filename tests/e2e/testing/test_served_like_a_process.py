@@ -45,7 +45,6 @@ STEPS = {
     "removing": ("terminate a x",),
     "blocking": ("terminate",),
 }
-CASES = [(program, steps) for program, all_steps in STEPS.items() for steps in all_steps]
 # In real time, the node resets the connections of a frozen pod, and at the end of a grace period.
 RESET_IN_REAL_TIME = ("stop kill", "a terminate a expire")
 
@@ -219,18 +218,19 @@ def running() -> Iterator[Cluster]:
     cluster.stop()
 
 
-@pytest.mark.parametrize(("program", "steps"), CASES)
-def test_served_code_ends_like_a_process(
-    running: Cluster, tmp_path: Path, program: str, steps: str
-) -> None:
-    case = program, steps, tmp_path / "disk"
+@pytest.mark.parametrize("program", STEPS)
+def test_served_code_ends_like_a_process(running: Cluster, tmp_path: Path, program: str) -> None:
+    disk = tmp_path / "disk"
 
-    async def simulated() -> Result:
+    async def in_pods(cluster: Cluster) -> dict[str, Result]:
+        return {steps: await as_pod(cluster, program, steps, disk) for steps in STEPS[program]}
+
+    async def simulated() -> dict[str, Result]:
         async with Cluster(nodes=1, dns=False, time="virtual") as cluster:
-            return await as_pod(cluster, *case)
+            return await in_pods(cluster)
 
-    expected = asyncio.run(as_process(*case))
+    expected = {steps: asyncio.run(as_process(program, steps, disk)) for steps in STEPS[program]}
     assert podwire.run(simulated, time="virtual") == expected
-    if steps in RESET_IN_REAL_TIME:
-        expected = expected._replace(end="RST")
-    assert podwire.run(lambda: as_pod(running, *case)) == expected
+    for steps in expected.keys() & RESET_IN_REAL_TIME:
+        expected[steps] = expected[steps]._replace(end="RST")
+    assert podwire.run(lambda: in_pods(running)) == expected
