@@ -24,17 +24,21 @@ def flock(file: int | IO[Any], operation: int) -> None:
     fcntl.flock(file, operation)
 
 
-def open_paths() -> dict[int, str]:
-    """Return the path of each descriptor, or another unique name if it has none."""
+def open_path(number: int) -> str:
+    """Return the path of a descriptor; raise OSError if it has none."""
     import fcntl
 
+    if get_path := getattr(fcntl, "F_GETPATH", None):
+        path = fcntl.fcntl(number, get_path, bytes(_PATH_BYTES))
+        return os.fsdecode(path.partition(b"\0")[0])
+    return os.readlink(f"{DESCRIPTORS}/{number}")
+
+
+def open_paths() -> dict[int, str]:
+    """Return the path of each descriptor, or another unique name if it has none."""
     found = {}
     for number in map(int, os.listdir(DESCRIPTORS)):
         with contextlib.suppress(OSError):  # the listing's own, or one that has no path
             found[number] = f"inode:{os.fstat(number).st_ino}"
-            if get_path := getattr(fcntl, "F_GETPATH", None):
-                path = fcntl.fcntl(number, get_path, bytes(_PATH_BYTES))
-                found[number] = os.fsdecode(path.partition(b"\0")[0])
-            else:
-                found[number] = os.readlink(f"{DESCRIPTORS}/{number}")
+            found[number] = open_path(number)
     return found

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import enum
+import re
 import threading
 import traceback
 import weakref
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
     from concurrent.futures import ThreadPoolExecutor
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+
+# What a StatefulSet or a ReplicaSet appends to the names of its pods.
+_REPLICA_SUFFIX: Final = re.compile(r"-(\d+|[bcdfghjklmnpqrstvwxz2456789]{5})$")
 
 
 class State(enum.Enum):
@@ -71,6 +75,8 @@ class Instance:
     # In real time, socket errors may precede the report of the container's exit.  This returns
     # when the instance is dead, or the container is known to run.
     check_container: Callable[[], Coroutine[Any, Any, None]] | None = None
+    # Returns whether ``serve`` still waits for its start, and would raise its error.
+    is_awaited: Callable[[], bool] = field(default=lambda: False, repr=False, kw_only=True)
     # Whether its node is about to crash, which resets connections instead of closing them.
     resets_connections: bool = False
     crash: Crash = field(default_factory=Crash)
@@ -116,6 +122,11 @@ class Instance:
     exit_handlers: list[tuple[object, Callable[[], object]]] = field(
         default_factory=list, repr=False
     )
+
+    @property
+    def workload(self) -> str:
+        """The namespace and the part of the pod's name that its replicas have in common."""
+        return f"{self.namespace}/{_REPLICA_SUFFIX.sub('', self.pod)}"
 
     @property
     def has_crashed(self) -> bool:

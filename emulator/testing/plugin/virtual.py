@@ -18,6 +18,7 @@ from podwire.emulator.testing.plugin.marker import WHERE
 from podwire.emulator.testing.plugin.reporter import Reporter
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import ending_within
+from podwire.emulator.testing.serving import strictness
 from podwire.emulator.testing.serving.files import bound_methods
 from podwire.emulator.testing.serving.network.native_code import index_native_libraries
 from podwire.emulator.testing.simulation.simulation import Simulation
@@ -151,7 +152,8 @@ class VirtualTest:
             simulation.reseed(plan.setup_seed)
             plan.before_first_block = begin_first_block
         self.before_test()
-        simulation.run(self._main((), self._arguments(), describe))
+        with strictness.searching() if self.is_searched else contextlib.nullcontext():
+            simulation.run(self._main((), self._arguments(), describe))
 
     def run_once(self) -> None:
         """Execute both steps."""

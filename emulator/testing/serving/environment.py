@@ -1,21 +1,24 @@
 """Gives each instance its own ``os.environ``: its container's variables on top of the host's.
 
 A change made while a module is imported applies to the whole process.  Each real process would
-repeat that import, but here only the first pod executes it.
+repeat that import, but here only the first pod executes it.  ``loaded_settings`` handles other code
+that runs only once.
 """
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import os
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.instances.instance import CURRENT, in_pods
+from podwire.emulator.testing.instances.instance import CURRENT, in_pods, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
+from podwire.emulator.testing.serving import loaded_settings
 from podwire.emulator.testing.serving.callers import module_being_imported
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Generator, Iterator, Mapping
 
     from podwire.emulator.testing.instances.instance import Instance
 
@@ -34,12 +37,15 @@ def _get(original: Hook, environ: Any, key: object) -> Any:
     if (instance := _instance(environ)) is None:
         return original(environ, key)
     name = _name(environ, key)
-    value = instance.changed_variables.get(name, instance.variables.get(name))
-    if value is not None:
-        return environ.decodevalue(os.fsencode(value))
-    if name in instance.changed_variables:
+    if name in instance.changed_variables or name in instance.variables:
+        value = instance.changed_variables.get(name, instance.variables.get(name))
+    elif setting := loaded_settings.inherited(instance, name):
+        value = setting.value
+    else:
+        return original(environ, key)
+    if value is None:
         raise KeyError(key)
-    return original(environ, key)
+    return environ.decodevalue(os.fsencode(value))
 
 
 def _set(original: Hook, environ: Any, key: object, value: object) -> None:
@@ -56,6 +62,7 @@ def _set(original: Hook, environ: Any, key: object, value: object) -> None:
         instance.changed_variables.pop(name, None)
     else:
         instance.changed_variables[name] = text
+        loaded_settings.note_change(instance, name, text)
 
 
 def _delete(original: Hook, environ: Any, key: object) -> None:
@@ -65,10 +72,11 @@ def _delete(original: Hook, environ: Any, key: object) -> None:
     if key not in environ:
         raise KeyError(key)
     name = _name(environ, key)
-    if _is_shared(instance, name) and name not in instance.changed_variables:
+    if _is_shared(instance, name) and name not in changes_of(instance):
         original(environ, key)
     else:
         instance.changed_variables[name] = None
+        loaded_settings.note_change(instance, name, None)
 
 
 def _is_shared(instance: Instance, name: str) -> bool:
@@ -78,15 +86,43 @@ def _is_shared(instance: Instance, name: str) -> bool:
 def _keys(original: Hook, environ: Any) -> Iterator[Any]:
     keys = list(original(environ))
     if (instance := _instance(environ)) is not None:
-        for name in (*instance.variables, *instance.changed_variables):
+        for name in (*instance.variables, *instance.changed_variables, *loaded_settings.names()):
             keys.append(environ.decodekey(os.fsencode(name)))
         keys = [key for key in dict.fromkeys(keys) if key in environ]
     return iter(keys)
 
 
+def changes_of(instance: Instance) -> dict[str, str | None]:
+    """Return the variables that an instance has set or inherited; None for deleted ones."""
+    changes = instance.changed_variables.copy()
+    for name in loaded_settings.names():
+        if name not in changes and (setting := loaded_settings.inherited(instance, name)):
+            changes[name] = setting.value
+    return changes
+
+
+@contextlib.contextmanager
+def exported(instance: Instance) -> Generator[None]:
+    """Pass an instance's changes to the programs that the block starts without ``subprocess``."""
+    changes = changes_of(instance)
+    _export(changes)
+    try:
+        yield
+    finally:
+        _export({name: outside_pods().run(os.environ.get, name) for name in changes})
+
+
+def _export(variables: Mapping[str, str | None]) -> None:
+    for name, value in variables.items():
+        if value is None:
+            os.unsetenv(name)
+        else:
+            os.putenv(name, value)
+
+
 def _start_subprocess(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> None:
     """Pass the pod's changes to a subprocess, which otherwise inherits the host's variables."""
-    if not instance.changed_variables:
+    if not changes_of(instance):
         original(*args, **options)
         return
     call = inspect.signature(original).bind(*args, **options)

@@ -191,6 +191,9 @@ class Replica:
         finally:
             self._kill()
 
+    def _is_awaited(self) -> bool:
+        return self._first_start is not None and not self._first_start.done()
+
     def _fail_start(self, error: Exception) -> bool:
         """Raise ``error`` in the test if it still waits for the first start."""
         if self._first_start is None or self._first_start.done():
@@ -214,6 +217,7 @@ class Replica:
                 Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
             )
             instance.errors, instance.remains.older = self._errors, self.older
+            instance.is_awaited = self._is_awaited
             instance.variables, instance.account = self._follower.variables, self._follower.account
             if not isinstance(self._loop, SimLoop):
                 instance.check_container = functools.partial(self._check_container, run)
@@ -275,7 +279,7 @@ class Replica:
             try:
                 return await call()
             except (ConnectionError, PodwireError):
-                if self._first_start is not None and not self._first_start.done():
+                if self._is_awaited():
                     raise
                 await asyncio.sleep(RETRY_S)
 

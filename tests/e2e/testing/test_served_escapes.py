@@ -5,6 +5,7 @@ from __future__ import annotations
 import _socket
 import asyncio
 import concurrent.futures
+import contextlib
 import ctypes
 import errno
 import functools
@@ -17,6 +18,7 @@ import socket
 import struct
 import subprocess
 import sys
+import threading
 import time
 import types
 from typing import TYPE_CHECKING, Any
@@ -29,6 +31,7 @@ import podwire
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.instances.errors import COLLECTORS, ServedError
 from podwire.emulator.testing.instances.instance import outside_pods
+from podwire.emulator.testing.serving import loaded_settings, strictness
 from tests.e2e.testing.test_served_network import in_virtual_time, pod, run, running
 
 if TYPE_CHECKING:
@@ -41,6 +44,7 @@ __all__ = ["run", "running"]
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.filterwarnings("ignore:.*served code in pod|Rejected call"),
+    pytest.mark.filterwarnings("ignore:.*is multi-threaded, use of fork:DeprecationWarning"),
 ]
 
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -53,6 +57,11 @@ def reports() -> Iterator[list[ServedError]]:
     COLLECTORS.append([])
     yield COLLECTORS[-1]
     COLLECTORS.pop()
+
+
+@pytest.fixture
+def strict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PODWIRE_STRICT_SERVE", "1")
 
 
 def connect_in_c(port: int) -> int:
@@ -74,6 +83,7 @@ def start_grpc_server() -> int:
 
 
 @pytest.mark.thorough("real")
+@pytest.mark.usefixtures("strict")
 def test_native_code_is_rejected_only_in_pods(
     run: Callable[[Check], None], reports: list[ServedError]
 ) -> None:
@@ -102,7 +112,7 @@ def test_native_code_is_rejected_only_in_pods(
     assert "run()" in of_b.text
 
 
-@pytest.mark.thorough
+@pytest.mark.usefixtures("strict")
 def test_a_background_thread_belongs_to_the_last_user_of_its_library(
     reports: list[ServedError],
 ) -> None:
@@ -270,6 +280,90 @@ def start_process(context: Any) -> None:
     context.Process(target=int).start()
 
 
+def report_setting(results: Any) -> None:
+    time.sleep(0.001)
+    results.put(os.environ["SHOP_MODE"])
+
+
+def test_processes_run_with_a_warning_in_virtual_time(
+    reports: list[ServedError], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen: list[object] = []
+
+    @functools.cache
+    def load_settings() -> None:
+        os.environ["SHOP_MODE"] = "test"
+
+    async def main() -> None:
+        load_settings()
+        # On Python 3.11, a process that is forked in a thread pool always exits with 1.
+        threading.Thread(target=use_children).start()
+        await asyncio.sleep(9999)
+
+    def use_children() -> None:
+        seen.append(subprocess.check_output("echo $SHOP_MODE", shell=True))
+        fork, spawn = multiprocessing.get_context("fork"), multiprocessing.get_context("spawn")
+        results = fork.Queue()
+        for child in (
+            fork.Process(target=report_setting, args=(results,)),
+            spawn.Process(target=exec, args=("import os; os.environ['SHOP_MODE']",)),
+        ):
+            child.start()
+            child.join()
+            seen.append(child.exitcode)
+        seen.append(results.get())
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(main, name="a", replicas=2):
+            assert seen == [b"test\n", 0, 0, "test"] * 2
+
+    monkeypatch.setattr(loaded_settings, "_SETTINGS", {})
+    in_virtual_time(check, dns=False)
+    assert subprocess.check_output("echo $SHOP_MODE", shell=True) == b"\n"
+    assert ["uses a subprocess" in each.text for each in reports] == [True, True]
+    assert not any(each.is_fatal for each in reports)
+
+
+def test_a_search_fails_only_for_a_process_that_survives_a_crash(
+    reports: list[ServedError],
+) -> None:
+    fork = multiprocessing.get_context("fork")
+    joined, survivor = fork.Process(target=int), fork.Process(target=signal.pause, daemon=True)
+
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (in_a, _), pod(cluster, "b") as (in_b, _):
+            await in_a(lambda: asyncio.to_thread(joined.start))
+            await in_b(lambda: asyncio.to_thread(survivor.start))
+            joined.join()
+            async with cluster.crash("a"), cluster.crash("b"):
+                survivor.kill()
+                survivor.join()
+
+    with strictness.searching():
+        in_virtual_time(check, dns=False)
+    (fatal,) = [each for each in reports if each.is_fatal]
+    assert "default/b cannot use multiprocessing in a search" in fatal.text
+
+
+@pytest.mark.parametrize("is_search", [False, True])
+def test_a_native_client_reaches_the_tests_server_outside_a_search(
+    reports: list[ServedError], is_search: bool
+) -> None:
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (inside, _):
+            error = await inside(lambda: asyncio.to_thread(connect_in_c, port))
+            assert error == (errno.EACCES if is_search else 0)
+
+    mode = strictness.searching() if is_search else contextlib.nullcontext()
+    with socket.create_server(("127.0.0.1", 0)) as listener, mode:
+        port = listener.getsockname()[1]
+        in_virtual_time(check, dns=False)
+    (report,) = reports
+    assert f"native code (ctypes) to connect to 127.0.0.1:{port}" in report.text
+    assert report.is_fatal is is_search
+
+
+@pytest.mark.usefixtures("strict")
 def test_processes_are_rejected_in_virtual_time(reports: list[ServedError]) -> None:
     fork = multiprocessing.get_context("fork")
     pools: list[Callable[[], object]] = [
@@ -298,7 +392,6 @@ def test_processes_are_rejected_in_virtual_time(reports: list[ServedError]) -> N
     assert not warning.is_fatal
 
 
-@pytest.mark.thorough
 async def test_a_process_pool_of_the_test_is_reported_in_real_time(
     running: Cluster, reports: list[ServedError]
 ) -> None:

@@ -7,6 +7,7 @@ import ctypes
 import fcntl
 import os
 import shutil
+import socket
 import struct
 import subprocess
 import sys
@@ -190,10 +191,32 @@ print(len(select.select([listener], [], [], 0)[0]))
 """
 
 
-def test_the_retries_of_a_background_thread_never_reach_the_host(library: Path) -> None:
+def test_the_retries_of_a_background_thread_never_reach_the_host(
+    library: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", "1")
     output, errors = run_python(DIALING, library)
     assert output == "0\n0\n"
     assert "default/app cannot use native code (libstore.so) to connect to 127.0.0.1" in errors
+
+
+def test_a_background_thread_reaches_the_host_with_a_warning(
+    library: Path, reports: list[ServedError]
+) -> None:
+    async def main() -> None:
+        ctypes.CDLL(str(library)).dial(ctypes.c_long(listener.getsockname()[1]))
+        await asyncio.sleep(FOREVER_S)
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(main, name="app"):
+            listener.accept()[0].close()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        in_virtual_time(check, dns=False)
+    (report,) = reports
+    assert "default/app uses native code (libstore.so) to connect to 127.0.0.1" in report.text
+    assert not report.is_fatal
 
 
 PACKAGES = {

@@ -109,11 +109,38 @@ async def check_process_state(cluster: podwire.Cluster) -> None:
     assert set(found) == {(None, True)}
 
 
+async def check_pid_files(cluster: podwire.Cluster, directory: Path) -> None:
+    started: list[object] = []
+    held: list[str] = []
+
+    async def program() -> None:
+        only_copy = (directory / "only-copy.lock").open("w")
+        fcntl.lockf(only_copy, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        files = {name: (directory / name).open("w") for name in ("app.pid", "leader.lock")}
+        for name, file in files.items():
+            try:
+                fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                continue
+            held.append(name)
+        started.append(podwire.current_pod())
+        await asyncio.sleep(1000)
+
+    with pytest.warns(UserWarning, match="which another pod has locked too"):  # noqa: PT031
+        async with cluster.serve(program, name="daemon", replicas=2):
+            assert sorted(held) == ["app.pid", "app.pid", "leader.lock"]
+            async with cluster.crash(str(started[1])):
+                pass
+            await asyncio.sleep(1)
+            assert started[2:] == [started[1]]
+
+
 def test_pods_are_like_processes(tmp_path: Path) -> None:
     async def main() -> None:
         async with podwire.Cluster(nodes=1, time="virtual") as cluster:
             await check_blocking_locks(cluster, tmp_path / "lock")
             await check_busy_database(cluster, tmp_path / "db")
             await check_process_state(cluster)
+            await check_pid_files(cluster, tmp_path)
 
     podwire.run(main, time="virtual")

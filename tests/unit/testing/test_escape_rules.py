@@ -76,6 +76,7 @@ def test_an_unknown_value_of_the_variable_is_rejected(
 
 
 def test_a_background_call_of_a_pod_keeps_failing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", "1")
     users: dict[str, object] = {}
     report, interceptor = Mock(), Mock()
     replaced = {"_USERS": users, "_ATTEMPTS": {}, "_report": report, "_INTERCEPTOR": interceptor}

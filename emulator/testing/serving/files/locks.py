@@ -5,7 +5,8 @@ They are only recorded, to be released when their holder dies.
 
 POSIX record locks belong to a process, so a table decides among the pods.  On Linux, each pod also
 takes its ranges as OFD locks on a private descriptor, which excludes the test and other processes.
-Elsewhere the process takes them, which excludes only other processes.
+Elsewhere the process takes them, which excludes only other processes.  The record locks of
+``pid_files`` do not exclude other pods.
 
 No call blocks in the kernel: a blocking call repeats the non-blocking one.
 """
@@ -18,13 +19,13 @@ import math
 import os
 import threading
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.descriptors import DESCRIPTORS
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
-from podwire.emulator.testing.serving.files import descriptors
+from podwire.emulator.testing.serving.files import descriptors, pid_files
 from podwire.emulator.testing.serving.files.descriptors import FileId, file_id
 from podwire.emulator.testing.serving.files.lock_requests import MAX_ARGUMENT, Request, os_error
 from podwire.emulator.testing.serving.files.ranges import Lock, RecordLocks
@@ -257,6 +258,11 @@ def _wanted(instance: Instance, number: int, request: Request) -> Lock:
     return Lock(instance, *request.range_in(number), is_exclusive=request.kind == fcntl.F_WRLCK)
 
 
+def _is_private(instance: Instance, number: int, held: Lock, *, would_fail: bool) -> bool:
+    holder = cast("Instance", held.owner)
+    return pid_files.is_private(instance, number, holder, would_fail=would_fail)
+
+
 def _set_record(
     original: Hook, instance: Instance, number: int, request: Request, *, blocks: bool
 ) -> None:
@@ -265,11 +271,16 @@ def _set_record(
     if (request.kind, access) in ((fcntl.F_RDLCK, os.O_WRONLY), (fcntl.F_WRLCK, os.O_RDONLY)):
         raise os_error(errno.EBADF)
     absolute = Request.of_range(request.kind, wanted.start, wanted.end).pack()
+    on_loop = is_on_loop()
 
     def attempt() -> None:
         holder = _holder(instance, identity)
         records = _FILES[identity].records
-        if request.kind != fcntl.F_UNLCK and records.conflict(wanted):
+        if request.kind != fcntl.F_UNLCK and (held := records.conflict(wanted)):
+            others = _FILES[identity].others(instance)
+            would_fail = not blocks or (on_loop and any(each.is_on_loop for each in others))
+            if _is_private(instance, number, held, would_fail=would_fail):
+                return
             is_deadlock = blocks and _would_deadlock(identity, wanted)
             raise os_error(errno.EDEADLK if is_deadlock else errno.EAGAIN)
         mirror = _mirror(holder, number)
@@ -307,6 +318,8 @@ def _get_record(original: Hook, instance: Instance, number: int, request: Reques
     with _MUTEX:
         holder = _holder(instance, identity)
         if held := _FILES[identity].records.conflict(wanted):
+            if _is_private(instance, number, held, would_fail=False):
+                return request._replace(kind=fcntl.F_UNLCK)
             kind = fcntl.F_WRLCK if held.is_exclusive else fcntl.F_RDLCK
             return Request.of_range(kind, held.start, held.end)._replace(pid=os.getpid())
         mirror = _mirror(holder, number)

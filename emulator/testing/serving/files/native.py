@@ -20,7 +20,7 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.files.descriptors import DESCRIPTORS
+from podwire.emulator.base.files.descriptors import open_path
 from podwire.emulator.testing.instances import activity, freezer
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.emulator.testing.serving.files import descriptors, locks
@@ -57,6 +57,8 @@ class _File(NamedTuple):
 # By descriptor.  Libraries close files unnoticed, so an entry may be stale.
 _FILES: Final[dict[int, _File]] = {}
 _STANDARD_PATHS: Final[dict[str, None]] = {}
+# The open descriptors of Python code; another thread may find one before its hook reports it.
+_OF_PYTHON: Final[set[int]] = set()
 # The same object once for each open block.
 _FINDERS: Final[list[NewDescriptors]] = []
 
@@ -76,6 +78,7 @@ def tracking_files(loop: asyncio.AbstractEventLoop) -> Generator[None]:
         _FINDERS.pop()
         if not _FINDERS:
             _FILES.clear()
+            _OF_PYTHON.clear()
             _STANDARD_PATHS.clear()
 
 
@@ -121,10 +124,12 @@ def _record(number: int, owners: set[Instance]) -> None:
 def _after_python_opens(number: int) -> None:
     _FILES.pop(number, None)
     for finder in _FINDERS[:1]:
+        _OF_PYTHON.add(number)
         finder.note_opened(number)
 
 
 def _before_python_closes(_: Instance | None, number: int) -> None:
+    _OF_PYTHON.discard(number)
     _FILES.pop(number, None)
     for finder in _FINDERS[:1]:
         finder.note_closed(number)
@@ -139,7 +144,7 @@ def release(instance: Instance) -> None:
     """Release the locks of a dead instance; warn of the files that a crashed one could write."""
     _find_new_files()
     for number, file in _FILES.copy().items():
-        if instance in file.owners:
+        if instance in file.owners and number not in _OF_PYTHON:
             # A descriptor with O_PATH has no locks, and a thread may close one.
             with contextlib.suppress(OSError):
                 outside_pods().run(_release_file, instance, number, file)
@@ -169,7 +174,7 @@ def _release_file(instance: Instance, number: int, file: _File) -> None:
 
 
 def _path_of(number: int) -> str:
-    return os.readlink(f"{DESCRIPTORS}/{number}").removesuffix(" (deleted)")
+    return open_path(number).removesuffix(" (deleted)")
 
 
 def _is_of_standard_library(number: int, path: str) -> bool:

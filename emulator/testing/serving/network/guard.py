@@ -19,6 +19,7 @@ from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.network.pod import host_text, known_addresses
 from podwire.emulator.testing.serving.network.processes import (
     check_python_child,
+    leave_pod_after_fork,
     warn_of_subprocess,
 )
 
@@ -53,7 +54,7 @@ def is_internet(sock: Any) -> bool:
 def install_guard() -> None:
     """Add the audit hook.  Python cannot remove it, but it affects only served code."""
     sys.addaudithook(_audit)
-    os.register_at_fork(after_in_child=lambda: CURRENT.get() and CURRENT.set(None))
+    os.register_at_fork(after_in_child=leave_pod_after_fork)
 
 
 def _audit(event: str, args: tuple[Any, ...], events: frozenset[str] = EVENTS) -> None:

@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from podwire.emulator.testing.serving import strictness
 from podwire.emulator.testing.serving.network.guard import ENTRANCES, install_guard
 from podwire.emulator.testing.serving.network.libraries import LIBRARIES
 from podwire.emulator.testing.serving.network.loop_hooks import LOOP
@@ -27,6 +28,7 @@ def intercepting(api_server: str) -> Generator[None]:
     """
     loop, url = asyncio.get_running_loop(), urlsplit(api_server)
     address = (url.hostname or "", url.port or 0)
+    strictness.is_strict()  # rejects an invalid value before any code is served
     install_guard()
     with (
         SOCKETS.installed(),

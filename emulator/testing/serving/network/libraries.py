@@ -14,7 +14,7 @@ from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.instances.thread_exit import run_killable
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network.errors import rejected
-from podwire.emulator.testing.serving.network.processes import check_python_child
+from podwire.emulator.testing.serving.network.processes import check_python_child, start_process
 from podwire.emulator.testing.serving.network.socket_hooks import is_foreign
 
 if TYPE_CHECKING:
@@ -77,12 +77,6 @@ def _resolve_host(original: Hook, connector: Any, *args: Any, **options: Any) ->
     return original(connector, *args, **options)
 
 
-def _start_process(instance: Instance, original: Hook, process: Any) -> None:
-    """The start methods other than fork raise no audit event."""
-    check_python_child(instance, "multiprocessing")
-    original(process)
-
-
 def _submit_to_process(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
     """The pool's processes may have started outside the pod."""
     check_python_child(instance, "a process pool")
@@ -120,7 +114,7 @@ LIBRARIES: Final = PatchSet(
     {
         "aiohttp.AsyncResolver: resolve": in_pods(_resolve),
         "aiohttp.TCPConnector: _resolve_host": _resolve_host,
-        "multiprocessing.process.BaseProcess: start": in_pods(_start_process),
+        "multiprocessing.process.BaseProcess: start": in_pods(start_process),
         "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": in_pods(_pool_job),
         "concurrent.futures.process.ProcessPoolExecutor: submit": in_pods(_submit_to_process),
         "uvloop.Loop: __new__": in_pods(_ordinary_loop),

@@ -1,13 +1,15 @@
-"""Rejects the network calls that native libraries make for served code.
+"""Reports the network calls that native libraries make for served code.
 
 C code raises no audit event, and a connection may be closed again before Python runs.  The
 ``Interceptor`` therefore reports each call as it is made, and this module decides whose it is:
 
-- A call on a Python thread belongs to the code that runs there.  If that is served code, the call
-  fails with EACCES before it reaches the host.
+- A call on a Python thread belongs to the code that runs there.
 - A call on a library's background thread belongs to the code that last created a socket, a pipe or
-  a thread in that library.  It fails in the same way.  The library may then repeat it forever, so
-  that thread's calls for that address keep failing, also after the ``serve`` block.
+  a thread in that library.
+
+A call of served code draws a warning.  In a search, whose faults it would bypass, and on request,
+it fails with EACCES instead.  A background thread may then repeat it forever, so that thread's
+calls for that address keep failing, also after the ``serve`` block.
 """
 
 from __future__ import annotations
@@ -24,7 +26,13 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
-from podwire.emulator.testing.serving.network.errors import is_first_report, rejected
+from podwire.emulator.testing.serving import strictness
+from podwire.emulator.testing.serving.network.errors import (
+    RUN,
+    is_first_report,
+    rejected,
+    warn_once,
+)
 from podwire.emulator.testing.serving.network.guard import is_entrance
 from podwire.emulator.testing.serving.network.pod import known_addresses
 
@@ -33,7 +41,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.instances.instance import Instance
 
-# "0" turns the check off; "1" is the default.
+# "0" turns the check off; "1" rejects the calls outside searches too.
 VARIABLE: Final = "PODWIRE_NATIVE_CHECK"
 # How often the end of a block looks at background threads that are still running.
 MAX_THREAD_CHECKS: Final = 200
@@ -69,10 +77,16 @@ def describe_escape(call: Call) -> str | None:
 
 def is_enabled() -> bool:
     """Return whether the check is on; raise UsageError if the variable has an invalid value."""
-    value = os.environ.get(VARIABLE, "")
-    if value not in ("", "0", "1"):
-        raise UsageError(f"{VARIABLE} must be '0' (off) or '1' (on), got {value!r}")
-    return value != "0"
+    return strictness.read_switch(VARIABLE) is not False
+
+
+def _rejects() -> bool:
+    return strictness.read_switch(VARIABLE) or strictness.is_strict() or strictness.is_searching()
+
+
+def _warn(instance: Instance, what: str) -> None:
+    effect = "the pod's network and faults are not emulated for it"
+    warn_once(instance, f"uses {what}: {effect}; {RUN}")
 
 
 def _allows(call: Call) -> bool:
@@ -80,6 +94,9 @@ def _allows(call: Call) -> bool:
         return _allows_in_background(call, threading.get_native_id())
     instance = _note_user(call.library)
     if instance is None or (what := describe_escape(call)) is None:
+        return True
+    if not _rejects():
+        _warn(instance, what)
         return True
     _report(instance, what)
     return False
@@ -92,6 +109,9 @@ def _allows_in_background(call: Call, thread: int) -> bool:
     if was_for_pod:
         return False
     instance = _USERS.get(call.library)
+    if instance is not None and not _rejects():
+        _warn(instance, what)
+        return True
     # If the test has made this call before, it may do so again when it has used the library last.
     if was_for_pod is None:
         _remember_attempt((thread, call), is_for_pod=instance is not None)

@@ -2,18 +2,34 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import contextlib
+import os
+import weakref
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
-from podwire.emulator.testing.instances.instance import rejection
-from podwire.emulator.testing.serving.network.errors import LOG, RUN, owner_name, warn_once
+from podwire.emulator.testing.instances.instance import CURRENT, rejection
+from podwire.emulator.testing.serving import environment, strictness
+from podwire.emulator.testing.serving.network.errors import (
+    LOG,
+    RUN,
+    owner_name,
+    rejected,
+    warn_once,
+)
+from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
     from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.patches.installer import Hook
 
 SUBPROCESS: Final = (
     "uses a subprocess, which runs on the host: the pod's network and faults are not emulated "
     f"for it; {RUN}"
+)
+# The processes of ``multiprocessing`` that were started in virtual time, and by which instance.
+_CHILDREN: Final[weakref.WeakKeyDictionary[Any, weakref.ref[Instance]]] = (
+    weakref.WeakKeyDictionary()
 )
 
 
@@ -23,8 +39,8 @@ def warn_of_subprocess(instance: Instance) -> None:
 
 
 def check_python_child(instance: Instance, what: str) -> None:
-    """Reject a process that runs the program's own code in virtual time; otherwise warn of it."""
-    if not isinstance(instance.loop, SimLoop):
+    """Warn of a process that runs the program's own code; on request, reject it in virtual time."""
+    if not (isinstance(instance.loop, SimLoop) and strictness.is_strict()):
         warn_of_subprocess(instance)
         return
     text = (
@@ -33,3 +49,38 @@ def check_python_child(instance: Instance, what: str) -> None:
     )
     LOG.error("%s", text)
     raise rejection(NotSimulatedError(text))
+
+
+def start_process(instance: Instance, original: Hook, process: Any) -> None:
+    """Start a process of ``multiprocessing``; only the start method fork raises an audit event."""
+    check_python_child(instance, "multiprocessing")
+    with environment.exported(instance):
+        original(process)
+    if isinstance(instance.loop, SimLoop):
+        _CHILDREN[process] = weakref.ref(instance)
+
+
+def leave_pod_after_fork() -> None:
+    """Move a child of served code to the host and to real time, with its pod's variables."""
+    if (instance := CURRENT.get()) is None:
+        return
+    THREAD.leave()  # the scheduler's threads do not exist here
+    changes = environment.changes_of(instance)
+    CURRENT.set(None)
+    for name, value in changes.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+
+
+def check_survivors(instance: Instance) -> None:
+    """Fail a search in which a process continues the work of a crashed instance."""
+    if not strictness.is_searching():
+        return
+    for process, parent in list(_CHILDREN.items()):
+        # It is closed, or the search has forked since its start.
+        with contextlib.suppress(ValueError, AssertionError):
+            if parent() is instance and process.is_alive():
+                what = "multiprocessing in a search, because the process survives the pod's crash"
+                instance.context().run(rejected, instance, what, "use threads")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
@@ -36,6 +37,28 @@ def test_getlk_reports_the_merged_range(start: Start, tmp_path: Path) -> None:
             asked = Request(fcntl.F_RDLCK, 0, *question).pack()
             found = Request.unpack(other(fcntl.fcntl, theirs, fcntl.F_GETLK, asked))
             assert found == (fcntl.F_WRLCK, 0, *answer, os.getpid())
+
+
+@pytest.mark.parametrize(
+    ("name", "strict", "is_private"),
+    [("app.pid", "", True), ("pidfile", "0", True), ("rapid", "", False), ("app.pid", "1", False)],
+)
+def test_each_pod_can_lock_a_pid_file(
+    start: Start,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    name: str,
+    strict: str,
+    is_private: bool,
+) -> None:
+    monkeypatch.setenv("PODWIRE_STRICT_SERVE", strict)
+    one, other = start("one"), start("other")
+    with one(open, tmp_path / name, "w") as mine, other(open, tmp_path / name, "w") as theirs:
+        one(fcntl.lockf, mine, TRY)
+        found = other(fcntl.fcntl, theirs, fcntl.F_GETLK, Request(fcntl.F_WRLCK).pack())
+        assert (Request.unpack(found).kind == fcntl.F_UNLCK) is is_private
+        with contextlib.nullcontext() if is_private else pytest.raises(BlockingIOError):
+            other(fcntl.lockf, theirs, TRY)
 
 
 def test_record_locks_exclude_the_test_in_both_directions(start: Start, tmp_path: Path) -> None:
