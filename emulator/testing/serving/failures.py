@@ -17,6 +17,7 @@ from podwire.emulator.testing.instances.instance import (
 )
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
+from podwire.emulator.testing.simulation.membership import THREAD
 
 MAIN_TASK: Final = "served.main"
 
@@ -36,7 +37,8 @@ def _run_once(original: Hook) -> None:
             instance.log(f"{error.code}\n")
             instance.exit(1)
     finally:
-        activity.switch_to(None)  # the loop waits next
+        if THREAD.simulation is None:  # threads run while the loop waits
+            activity.switch_to(None)
 
 
 def _create_task(original: Hook, *args: Any, **options: Any) -> Any:

@@ -17,6 +17,7 @@ from podwire.emulator.base.cpython.abandoned_threads import call_before_joining
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
+from podwire.emulator.testing.instances import activity
 from podwire.emulator.testing.instances.instance import instance_on, rejection
 from podwire.emulator.testing.simulation import (
     certificates,
@@ -126,6 +127,8 @@ class Simulation:
                         with contextlib.suppress(Exception, asyncio.CancelledError):
                             self.loop.run_until_complete(task)
                 raise
+            finally:
+                activity.switch_to(None)
 
     @contextlib.contextmanager
     def _watching_alarm(self) -> Generator[None]:

@@ -233,6 +233,7 @@ class Threads:
         return min((each.deadline for each in running), default=math.inf)
 
     def _resume(self, worker: Worker) -> None:
+        activity.switch_to(None)
         worker.resumed.release()
         try:
             while not _acquire(worker.paused, True, STUCK_AFTER_S):

@@ -21,6 +21,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.files.descriptors import open_path
+from podwire.emulator.net.sim.host import current_host
 from podwire.emulator.testing.instances import activity, freezer
 from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.emulator.testing.serving.files import descriptors, locks
@@ -94,7 +95,10 @@ def note_event(event: str, target: Any) -> None:
 
 
 def _before_callback(context: contextvars.Context) -> None:
-    activity.switch_to(context.get(CURRENT))
+    # CURRENT is None in Podwire's work for pods, and unset in the test and on simulated machines.
+    # Only pods and the test use native libraries, so most callbacks need no check.
+    if context.get(CURRENT, not context.get(current_host)):
+        activity.switch_to(context.get(CURRENT))
 
 
 def _find_new_files() -> None:

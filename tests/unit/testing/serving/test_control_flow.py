@@ -34,10 +34,12 @@ ONCE = {
         def load(): write()
     """,
     "cached method": """
-        class Settings:
-            @functools.cache
-            def load(self): write()
-        load = Settings().load
+        def create():
+            class Settings:
+                @functools.cache
+                def load(self): write()
+            return Settings()
+        load = lambda settings=create(): settings.load()
     """,
     "cached class method": """
         class Settings:
