@@ -258,3 +258,21 @@ async def test_idle_connections_between_programs_are_reset(running: Cluster) -> 
         await eventually(lambda: has("caller", "reset", 1))
         await eventually(lambda: has("waiter", "reset", 1))
         await eventually(lambda: has("caller", "connected", 2))
+
+
+async def test_a_host_program_runs_as_a_pod(running: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "hello").write_text("from a file")
+    server = [sys.executable, "-m", "http.server", "8080"]
+    options = {"cwd": tmp_path, "stdout": DEVNULL, "stderr": DEVNULL}
+    async with (
+        running.run(server, name="files", port=8080, node="node-1", **options) as process,
+        running.session(pod="client", node="node-0") as http,
+        http.get("http://files:8080/hello") as answer,
+    ):
+        assert await answer.text() == "from a file"
+    assert process.returncode is not None
+    with pytest.raises(PodwireError, match="exited with code 3 before it listened on port 80"):
+        async with running.run(["sh", "-c", "exit 3"], name="files", port=80):
+            pass
+    with pytest.raises(PodwireError, match="not found"):
+        await running.get("pod/files")

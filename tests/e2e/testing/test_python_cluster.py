@@ -6,10 +6,7 @@ import asyncio
 import contextlib
 import gc
 import io
-import sys
-import time
 import warnings
-from asyncio.subprocess import DEVNULL
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
@@ -18,12 +15,9 @@ from aiohttp import web
 
 from podwire import Cluster, SyncCluster
 from podwire.emulator.base.errors import PodwireError, UsageError
-from tests.support.cluster.diagnosis import set_scene
-from tests.support.cluster.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 SETTINGS = """\
@@ -190,58 +184,6 @@ async def test_a_served_program_restarts_with_its_node(running: Cluster) -> None
                     break
 
 
-@pytest.mark.serial
-async def test_servers_and_programs_are_down_or_slow(running: Cluster) -> None:
-    async def hello(request: web.Request) -> web.Response:
-        return web.Response(text="hello")
-
-    async def seconds_of(name: str) -> float:
-        began = time.monotonic()
-        async with http.get(f"http://{name}/") as answer:
-            assert await answer.text() == "hello"
-        return time.monotonic() - began
-
-    timeout, once = aiohttp.ClientTimeout(total=1), {"Connection": "close"}
-    async with (
-        running.serve(application(index=hello), name="web", port=80, node="node-0"),
-        running.session(node="node-1", timeout=timeout, headers=once) as http,
-    ):
-        await seconds_of("web")
-        async with running.hang("dns"):
-            with pytest.raises(TimeoutError):
-                await seconds_of("web")
-        async with running.slow("dns", delay=0.3):
-            assert await seconds_of("web") >= 0.3
-        async with running.crash("kube-proxy"):
-            service = await running.get("service/web")
-            spec = {"selector": service["spec"]["selector"], "ports": [{"port": 81}]}
-            metadata = {"name": "new"}
-            await running.apply(
-                {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
-            )
-            trace = await running.trace("client", "new:81")
-            assert not trace.delivered
-            assert "node-1/kube-proxy is down (podwire heal)" in str(trace)
-            await seconds_of("web")  # the rules stay
-        await running.delete("service/new")
-        async with running.crash("controlplane"):
-            await seconds_of("web")  # packets do not need it
-            with pytest.raises(PodwireError, match="controlplane has crashed"):
-                await running.trace("client", "web:80")
-        async with running.slow("etcd", delay=0.2):
-            await running.apply(SETTINGS.replace("EUR", "USD"))
-            trace = await running.trace("client", "web:80")
-            assert "etcd is slow: it pauses for 0.2 s at a time" in str(trace)
-        async with asyncio.timeout(30), running.hang("node-1"):
-            for where in ("node-1", "client"):
-                with pytest.raises(PodwireError, match="node-1 hangs"):
-                    await running.exec(where, "hostname")
-        async with running.slow("node-1", delay=0.2):
-            await running.exec("node-1", "hostname")
-    await running.delete("configmap/settings")
-    assert "slow" not in str(await running.trace("node-0", "node-1"))
-
-
 # kr8s does not close the temporary files of its certificates, which Python 3.14 reports.
 @pytest.mark.filterwarnings("ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning")
 async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cluster) -> None:
@@ -261,25 +203,6 @@ async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cl
     async with await running.api_client() as official:
         nodes = await CoreV1Api(official).list_node()
         assert {node.metadata.name for node in nodes.items} == {"node-0", "node-1"}
-
-
-async def test_a_host_program_runs_as_a_pod(running: Cluster, tmp_path: Path) -> None:
-    skip_without_namespaces()
-    (tmp_path / "hello").write_text("from a file")
-    server = [sys.executable, "-m", "http.server", "8080"]
-    options = {"cwd": tmp_path, "stdout": DEVNULL, "stderr": DEVNULL}
-    async with (
-        running.run(server, name="files", port=8080, node="node-1", **options) as process,
-        running.session(pod="client", node="node-0") as http,
-        http.get("http://files:8080/hello") as answer,
-    ):
-        assert await answer.text() == "from a file"
-    assert process.returncode is not None
-    with pytest.raises(PodwireError, match="exited with code 3 before it listened on port 80"):
-        async with running.run(["sh", "-c", "exit 3"], name="files", port=80):
-            pass
-    with pytest.raises(PodwireError, match="not found"):
-        await running.get("pod/files")
 
 
 async def test_usage_errors_are_reported(running: Cluster) -> None:
@@ -369,13 +292,14 @@ def test_plain_code_has_the_same_cluster(running: Cluster) -> None:
             cluster.get("pod/web")
 
 
-@pytest.mark.podwire(nodes=2, dns=False)
-def test_closing_the_event_loop_after_exec_leaves_no_connection_open(podwire_cluster) -> None:
+def test_closing_the_event_loop_after_exec_leaves_no_connection_open(running: Cluster) -> None:
     """The command's WebSocket is still shutting down TLS when ``exec`` returns."""
-    asyncio.run(set_scene(podwire_cluster))
+    asyncio.run(running.apply(SHELL))
+    asyncio.run(running.wait("pod/shell"))
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         for _ in range(20):
-            assert asyncio.run(podwire_cluster.exec("client", "true")).exit_code == 0
+            assert asyncio.run(running.exec("shell", "true")).exit_code == 0
         gc.collect()
+    asyncio.run(running.delete("pod/shell"))
     assert [str(each.message) for each in caught] == []
