@@ -76,7 +76,9 @@ def test_the_plugin_imports_almost_nothing_and_only_the_users_files_are_rewritte
     assert f"imported: {modules}," in run(tmp_path, MAIN, "-pno:xdist")
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="test_the_plugin_imports_almost_nothing_and_only_the_users_files_are_rewritten"
+)
 @pytest.mark.parametrize(
     ("program", "options"),
     [
@@ -92,6 +94,5 @@ def test_other_ways_to_start_pytest(tmp_path: Path, program: str, options: list[
     run(tmp_path, program, *options)
 
 
-@pytest.mark.thorough
 def test_a_users_directory_called_podwire_is_rewritten(tmp_path: Path) -> None:
     run(tmp_path, MAIN, "--import-mode=importlib", test="podwire/test_it.py")

@@ -20,13 +20,14 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
 from tests.support.harness import Podwire, wait_for
+from tests.support.inner_pytest import run_plain_pytest
 from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
 from tests.support.upstream import server_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough("supervised", "real")]
+pytestmark = pytest.mark.e2e
 
 HELLO = Path(__file__).parents[3] / "examples/hello.yaml"
 KINDS = ("pods", "services", "configmaps", "deployments", "replicasets", "namespaces")
@@ -115,12 +116,17 @@ class User(Podwire):
         }
 
     def pytest(self, directory: Path, *options: str) -> str:
-        argv = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", str(directory)]
-        done = self.run([*argv, "-p", "podwire.pytest_plugin", *options], check=False)
-        return done.out + done.err
+        return run_plain_pytest(directory, {}, *options, PODWIRE_HOME=str(self.home))[1]
 
 
-@pytest.fixture(scope="module", params=["terminals", "supervised", "real"])
+@pytest.fixture(
+    scope="module",
+    params=[
+        "terminals",
+        pytest.param("supervised", marks=pytest.mark.thorough),
+        pytest.param("real", marks=pytest.mark.thorough),
+    ],
+)
 def running(request: pytest.FixtureRequest, home: Path) -> Iterator[User]:
     user = User(home, name_with_free_block(f"attach-{request.param}"))
     user.dns = True

@@ -73,7 +73,7 @@ def test_a_correction_passes(folder: Path, name: str) -> None:
     assert re.search(r"\[fixed\]: 2 runs with [1-9]\d* faults? passed", out), out
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_a_task_that_runs_twice_is_found")
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_planted_bug_is_reported_with_its_frequency(folder: Path, name: str) -> None:
     with start_pytest(folder, name, "planted") as search:

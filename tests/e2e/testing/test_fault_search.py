@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 
 if TYPE_CHECKING:
     from pathlib import Path

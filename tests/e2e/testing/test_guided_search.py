@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.testing.search.workers import Died, Workers
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -55,7 +55,6 @@ BUGS = """
 """
 
 
-@pytest.mark.thorough
 def test_a_search_finds_narrow_windows_and_races_without_hypothesis(tmp_path: Path) -> None:
     code, out = run_pytest(tmp_path, {"test_it.py": BUGS})
     assert code == 1, out

@@ -4,14 +4,9 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from podwire import Cluster
+from tests.support.builders import pod
 
 pytestmark = pytest.mark.e2e
-POD = {
-    "apiVersion": "v1",
-    "kind": "Pod",
-    "metadata": {"name": "web"},
-    "spec": {"containers": [{"name": "main", "image": "nginx"}]},
-}
 
 
 async def scrape(cluster: Cluster, path: str = "metrics") -> dict[tuple[str, ...], float]:
@@ -24,7 +19,7 @@ async def scrape(cluster: Cluster, path: str = "metrics") -> dict[tuple[str, ...
 @pytest.mark.podwire(nodes=1, dns=False)
 async def test_pods_routes_sessions_and_drops(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(POD)
+    await cluster.apply(pod("web"))
     await cluster.wait("pod/web")
     address = (await cluster.get("pod/web"))["status"]["podIP"]
     await cluster.exec("node-0", "iptables", "-I", "OUTPUT", "-d", address, "-j", "DROP")

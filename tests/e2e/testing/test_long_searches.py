@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.testing.search.workers import Workers
-from tests.e2e.testing.test_pytest_plugin import run_pytest
-from tests.support.paths import ROOT
+from tests.support.inner_pytest import PODWIRE, environment, run_pytest
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -63,7 +62,6 @@ def summary_in(folder: Path) -> dict[str, Any]:
     return json.loads((folder / "out/summary.json").read_text())
 
 
-@pytest.mark.thorough
 def test_shards_do_all_runs_and_repeat_no_schedule(tmp_path: Path) -> None:
     schedules = []
     for number, runs in ((1, 4), (2, 3)):
@@ -124,7 +122,6 @@ def test_the_failures_of_remote_workers_replay_on_the_controller(tmp_path: Path)
     assert "still fails" in out
 
 
-@pytest.mark.thorough
 def test_the_budget_replaces_the_markers_number_and_spares_shrinking(tmp_path: Path) -> None:
     files = {"test_bug.py": BUG, "test_ok.py": SCHEDULES}
     code, out = run_pytest(tmp_path, files, "--podwire-time-budget=1ms", SUMMARY)
@@ -201,7 +198,7 @@ ENDLESS = f"""{HEADER}
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("xdist")
 @pytest.mark.parametrize("options", [(), (*XDIST, "-n2", "--podwire-spread")], ids=["one", "xdist"])
 def test_the_summary_is_written_during_a_search_and_after_ctrl_c(
     tmp_path: Path, options: tuple[str, ...]
@@ -212,12 +209,11 @@ def test_the_summary_is_written_during_a_search_and_after_ctrl_c(
         "fault_search.PUBLISH_EVERY_S = 0\n"
     )
     os.mkfifo(fifo := tmp_path / "fifo")
-    env = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "FIFO": str(fifo)}
-    argv = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin", *options]
+    argv = [sys.executable, "-m", "pytest", *PODWIRE, *options]
     with subprocess.Popen(
         [*argv, "--podwire-time-budget=1h", SUMMARY],
         cwd=tmp_path,
-        env=os.environ | env | {"PODWIRE_HOME": str(tmp_path / "home")},
+        env=environment(tmp_path) | {"FIFO": str(fifo)},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -261,7 +257,6 @@ RETRIES = f"""{HEADER}
 """
 
 
-@pytest.mark.thorough
 def test_an_installed_package_guides_the_search(tmp_path: Path) -> None:
     def new_lines(*options: str) -> int:
         code, out = run_pytest(tmp_path, {"test_it.py": RETRIES}, "--podwire-explore=2", *options)
@@ -300,7 +295,7 @@ REAL_TIME = """
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_the_failures_of_remote_workers_replay_on_the_controller")
 @pytest.mark.timeout(600)
 def test_a_search_in_real_time_takes_the_same_options(tmp_path: Path) -> None:
     options = (*XDIST, "-n2", "--podwire-spread", "--podwire-seed=3", "--podwire-explore=4")
@@ -320,14 +315,12 @@ STATE = f"""{HEADER}
 """
 
 
-@pytest.mark.thorough
 def test_workers_in_one_directory_cannot_share_a_file_with_state(tmp_path: Path) -> None:
     code, out = run_pytest(tmp_path, {"test_it.py": STATE}, *XDIST, "-n2", "--podwire-spread")
     assert code == 1, out
     assert re.search(r"the test keeps state in \S+/app.db, which the workers would share", out)
 
 
-@pytest.mark.thorough("*scheduler", "*summary")
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -114,6 +114,8 @@ def test_the_python_api_rejects_real_time(tmp_path: Path) -> None:
     options = (
         "-q",
         "--tb=no",
+        "--disable-plugin-autoload",
+        *("-p", "asyncio", "-p", "podwire.pytest_plugin"),
         "-o",
         "asyncio_mode=auto",
         "-c",

@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.support.inner_pytest import PODWIRE, environment, run_plain_pytest
+
 if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 # Old versions rewrite assertions with classes that Python has deprecated since.
-OPTIONS = ("-p", "podwire.pytest_plugin", "-p", "no:cacheprovider", "--assert=plain")
+OPTIONS = ("--assert=plain", "--strict-markers")
 
 UNRELATED = '''
 import unittest
@@ -95,38 +97,35 @@ def test_search(podwire_cluster, once):
 """
 
 
-def run_pytest(directory: Path, *options: str) -> str:
+def run_failing(directory: Path, source: str) -> str:
     """Return the output of pytest, which must report failed tests."""
-    home = str(directory / "home")
-    env = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PODWIRE_HOME": home}
-    command = [sys.executable, "-m", "pytest", *OPTIONS, "--strict-markers", *options]
-    done = subprocess.run(command, cwd=directory, env=env, capture_output=True, text=True)
-    assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
-    assert f"pytest-{pytest.__version__}," in done.stdout
-    return done.stdout
+    code, out = run_plain_pytest(directory, {"test_it.py": source}, *OPTIONS)
+    assert code == pytest.ExitCode.TESTS_FAILED, out
+    assert f"pytest-{pytest.__version__}," in out
+    return out
 
 
 def test_a_run_that_does_not_use_it_is_unchanged(tmp_path: Path) -> None:
     (tmp_path / "test_unrelated.py").write_text(UNRELATED)
     # Python 3.12 warns that old versions lack a method for unittest.
     warnings = ("-W", "error", "-W", "ignore:TestResult has no addDuration")
-    out = run_pytest(tmp_path, *warnings, "--doctest-modules")
-    assert "1 failed, 2 passed, 1 skipped in" in out
+    command = [sys.executable, "-m", "pytest", *PODWIRE, *OPTIONS, *warnings, "--doctest-modules"]
+    env = environment(tmp_path)
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
+    assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
+    assert f"pytest-{pytest.__version__}," in done.stdout
+    assert "1 failed, 2 passed, 1 skipped in" in done.stdout
 
 
-@pytest.mark.thorough  # tests/lowest/run has it in every run
 def test_the_fixtures_work_without_other_plugins(tmp_path: Path) -> None:
-    (tmp_path / "test_user.py").write_text(USER)
-    out = run_pytest(tmp_path)
+    out = run_failing(tmp_path, USER)
     assert "1 failed, 1 passed in" in out
     assert "on purpose" in out
     assert "- podwire: " in out
 
 
-@pytest.mark.thorough  # tests/lowest/run has it in every run
 def test_a_search_in_real_time_reports_a_failed_run(tmp_path: Path) -> None:
-    (tmp_path / "test_search.py").write_text(SEARCH)
-    out = run_pytest(tmp_path)
+    out = run_failing(tmp_path, SEARCH)
     assert "1 failed in" in out
     assert "E       AssertionError: on purpose" in out
     assert "recurred in 4 of 4 replays" in out

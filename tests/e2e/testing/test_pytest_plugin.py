@@ -2,45 +2,20 @@
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
-import textwrap
 from typing import TYPE_CHECKING
 
 import pytest
 
 from podwire.emulator.net.wire import pcapng
-from tests.support.paths import ROOT
+from tests.support.inner_pytest import environment, run_pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
-SCOPE = ("-o", "asyncio_default_fixture_loop_scope=function")
-
-
-def run_pytest(folder: Path, files: Mapping[str, str], *options: str) -> tuple[int, str]:
-    """Run pytest in a folder with these files; returns its exit code and output."""
-    for name, text in files.items():
-        (folder / name).write_text(textwrap.dedent(text))
-    plugins = ("-p", "pytest_asyncio.plugin", "-p", "podwire.pytest_plugin")
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", *plugins, "-p", "no:cacheprovider", *SCOPE, *options],
-        cwd=folder,
-        env={
-            **os.environ,
-            "PYTHONPATH": str(ROOT),
-            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "PODWIRE_HOME": str(folder / "home"),
-        },
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return done.returncode, done.stdout + done.stderr
 
 
 def test_tests_that_share_a_cluster_do_not_see_each_other(tmp_path: Path) -> None:
@@ -145,6 +120,10 @@ def test_a_failed_tests_report_shows_its_cluster(tmp_path: Path) -> None:
                     await podwire_cluster.wait("pod/broken", f"jsonpath={refused}")
                     await podwire_cluster.wait("pod/broken", timeout=0.1)
 
+                @pytest.fixture(scope="session")
+                def podwire_settings():
+                    return {"nodes": 1, "dns": False}
+
                 def test_passes(podwire_shared):
                     pass
             """,
@@ -162,7 +141,7 @@ def test_a_failed_tests_report_shows_its_cluster(tmp_path: Path) -> None:
     assert any(block.type == pcapng.ENHANCED_PACKET for block in blocks)
     found = re.search(r"podwire down --name (test-\w+)", out)
     assert found is not None
-    env = {**os.environ, "PYTHONPATH": str(ROOT), "PODWIRE_HOME": str(tmp_path / "home")}
+    env = environment(tmp_path)
     down = (sys.executable, "-m", "podwire", "down", "--name", found[1])
     ended = subprocess.run(down, env=env, capture_output=True, text=True, check=True)
     assert ended.stdout == f"cluster '{found[1]}' is down\n"

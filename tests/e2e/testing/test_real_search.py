@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.host.watched_process import has_ended
-from tests.e2e.testing.test_pytest_plugin import SCOPE, run_pytest
+from tests.support.builders import pod
 from tests.support.cluster.joined_programs import skip_without_namespaces
-from tests.support.paths import ROOT
+from tests.support.inner_pytest import ASYNCIO, PODWIRE, environment, run_pytest
 from tests.support.programs.image_archives import busybox_layer, image, save_docker
 from tests.support.upstream import server_directory
 
@@ -296,7 +296,7 @@ def test_nothing_survives_the_end_of_pytest(name: str, tmp_path: Path) -> None:
     tests = """
     from podwire.emulator.testing.search.realtime.process_tree import all_processes, read_text
 
-    @pytest.mark.podwire(explore=1, nodes=1)
+    @pytest.mark.podwire(explore=1, nodes=1, dns=False)
     async def test_waits(podwire_cluster, data, tmp_path):
         async with podwire_cluster.run(["sleep", "1000"], name="sleeper"):
             mark = f"TMPDIR={tempfile.gettempdir()}"
@@ -305,16 +305,10 @@ def test_nothing_survives_the_end_of_pytest(name: str, tmp_path: Path) -> None:
             await asyncio.Event().wait()
     """
     (tmp_path / "test_it.py").write_text(textwrap.dedent(HELPERS + tests))
-    plugins = ("-p", "pytest_asyncio.plugin", "-p", "podwire.pytest_plugin")
-    environment = os.environ | {
-        "PYTHONPATH": str(ROOT),
-        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-        "PODWIRE_HOME": str(tmp_path / "home"),
-    }
     with subprocess.Popen(
-        [sys.executable, "-m", "pytest", *plugins, *SCOPE],
+        [sys.executable, "-m", "pytest", *PODWIRE, *ASYNCIO],
         cwd=tmp_path,
-        env=environment,
+        env=environment(tmp_path),
         stdout=subprocess.DEVNULL,
         start_new_session=True,
         # A shell ignores this signal in background jobs.
@@ -384,24 +378,30 @@ COUNTER = """
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_a_replay_with_a_host_program_reports_the_timeline_of_a_failed_run(tmp_path: Path) -> None:
     resets = "".join(f"- {{at: {100 + 330 * each}ms, reset: shop}}\n" for each in range(5))
-    tests = COUNTER.replace("explore=30", 'replay="resets.yaml", concurrency=5')
+    tests = COUNTER.replace("explore=30", 'replay="resets.yaml", concurrency=2')
     files = {
         "test_it.py": HELPERS + tests,
+        "conftest.py": """
+            from podwire.emulator.testing.search.realtime import rates
+            rates.REPLAYS = 2
+        """,
         "resets.yaml": f"version: 4\nseed: 1\nfaults:\n{resets}",
     }
     code, out = run_pytest(tmp_path, files)
     assert code == 1, out
     assert "E       AssertionError: an order was repeated" in out
-    assert re.search(r"The recorded failure occurred in [1-5] of 5 replays", out)
+    assert re.search(r"The recorded failure occurred in [12] of [24] replays", out)
     assert "reset" in out.partition("recent events and fault timeline")[2]
     assert leftovers(tmp_path) == []
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/e2e/testing/test_fault_search.py::"
+    "test_a_search_reports_each_kind_of_result_and_its_failure_replays"
+)
 @pytest.mark.timeout(900)
 def test_a_search_finds_a_bug_and_its_file_replays(tmp_path: Path) -> None:
     code, out = run_pytest(tmp_path, {"test_it.py": HELPERS + COUNTER})
@@ -419,7 +419,7 @@ def test_a_search_finds_a_bug_and_its_file_replays(tmp_path: Path) -> None:
     assert "was not reproduced in 10 runs" in out
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("real")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("control_plane", ["built-in", "real"])
 def test_a_search_with_a_real_image(control_plane: str, tmp_path: Path) -> None:
@@ -444,12 +444,11 @@ def test_a_search_with_a_real_image(control_plane: str, tmp_path: Path) -> None:
         note("pids", [p for p in all_processes() if read_text(f"/proc/{p}/cmdline") == COMMAND])
     """
     seconds = 10**6 + os.getpid()
-    container = {"name": "main", "image": "sleeper:1", "command": ["sleep", str(seconds)]}
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "sleeper"}}
+    sleeper = pod("sleeper", image="sleeper:1", command=["sleep", str(seconds)])
     files = {
         "test_it.py": HELPERS + tests.replace("COMMAND", repr(f"sleep\0{seconds}\0")),
-        "cluster.yaml": "nodes: 1\nimages: {source: local}\n",
-        "pod.yaml": json.dumps(pod | {"spec": {"containers": [container]}}),
+        "cluster.yaml": "nodes: 1\ndns: false\nimages: {source: local}\n",
+        "pod.yaml": json.dumps(sleeper),
     }
     code, out = run_pytest(tmp_path, files, *options)
     assert code == 0, out

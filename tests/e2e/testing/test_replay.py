@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -49,6 +49,11 @@ FILES = {
     "narrow.yaml": FILE.replace("node-0, node-1", "node-0"),
     "plain.yaml": "- {at: 0s, for: 2s, cut: [node-0]}\n",
 }
+# A passing replay tries all nearby runs.
+FEW_NEIGHBORS = """
+    from podwire.emulator.testing.search.core import neighbors
+    neighbors.MAX_NEIGHBORS = 3
+"""
 REGRESSIONS = """
     @pytest.mark.podwire(replay="found.yaml")
     async def test_marker(podwire_cluster):
@@ -175,7 +180,6 @@ def test_a_regression_test_tries_nearby_runs_within_its_targets(tmp_path: Path) 
     assert (tmp_path / "found.yaml").read_text() == FILE
 
 
-@pytest.mark.thorough
 def test_a_fault_follows_its_line_after_an_edit(tmp_path: Path) -> None:
     later = AIMED.replace("{at:", "{block: 2, at:")
     files = {"test_edited.py": EDITED, "aimed.yaml": AIMED, "later.yaml": later}
@@ -188,26 +192,24 @@ def test_a_fault_follows_its_line_after_an_edit(tmp_path: Path) -> None:
     assert "still fails" not in report_of("test_missing_block", out)
 
 
-@pytest.mark.thorough
 def test_the_results_of_special_cases_are_visible_under_xdist(tmp_path: Path) -> None:
-    files = {"test_it.py": HEADER + SPECIAL_CASES, **FILES}
+    files = {"test_it.py": HEADER + SPECIAL_CASES, "conftest.py": FEW_NEIGHBORS, **FILES}
     _, out = run_pytest(tmp_path, files, "-p", "xdist", "-n1")
     assert "7 failed, 4 passed, 1 error" in out, out
     assert "fails when it is repeated" in report_of("test_leftovers", out)
     assert "may be a false alarm" in report_of("test_stale_target", out)
-    assert re.search(r"test_spared: narrow.yaml: .* not reproduced in 26 runs \(Podwire 0.1", out)
+    assert re.search(r"test_spared: narrow.yaml: .* not reproduced in 5 runs \(Podwire 0.1", out)
     assert re.search(r"test_global_state: .* in 1 run.*a second run in one process raises", out)
     assert re.search(r"test_two_schedules: .* in 1 run.*other blocks of faults", out)
     assert "found.yaml still fails" in report_of("test_exact_schedule", out)
     assert "--podwire-replay" not in report_of("test_exact_schedule", out)
     assert re.search(r"different failure.*\n.*AssertionError.*\nNow: +TypeError", out)
-    assert len(re.findall(r"test_then_search: \w+.yaml: .* in 25 runs", out)) == 2
+    assert len(re.findall(r"test_then_search: \w+.yaml: .* in 4 runs", out)) == 2
     assert re.search(r"test_then_search: 2 runs with \d+ faults? passed", out)
     for text in ("did not enter", "is a plain schedule", "replay: missing.yaml", "got 7"):
         assert text in out
 
 
-@pytest.mark.thorough
 def test_a_search_records_a_failure_that_is_recognized_after_edits(tmp_path: Path) -> None:
     test = """
     @pytest.mark.podwire(explore=10)

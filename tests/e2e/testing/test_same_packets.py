@@ -70,13 +70,14 @@ def digests(hash_seed: int, *runs: str) -> list[str]:
     return done.stdout.split()
 
 
-@pytest.mark.thorough
-def test_packets_depend_on_the_seed_and_on_nothing_else() -> None:
-    runs = [f"{network}:7" for network in NETWORKS]
+@pytest.mark.thorough("all")
+@pytest.mark.parametrize("networks", [NETWORKS[:1], NETWORKS], ids=["flannel", "all"])
+def test_packets_depend_on_the_seed_and_on_nothing_else(networks: tuple[str, ...]) -> None:
+    runs = [f"{network}:7" for network in networks]
     with ThreadPoolExecutor() as pool:
-        forward = pool.submit(digests, 1, *runs, "flannel:8")
+        forward = pool.submit(digests, 1, "flannel:8", *runs)
         backward = pool.submit(digests, 2, *reversed(runs))
-    *same, other = forward.result()
+    other, *same = forward.result()
     assert same == backward.result()[::-1]
     assert other not in same
 

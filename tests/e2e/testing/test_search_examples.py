@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 from tests.support.paths import PEERS, ROOT
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def test_only_the_planted_operator_acts_after_a_pause(tmp_path: Path) -> None:
     assert re.search(r"> +assert terms == sorted\(terms\)", out), out
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_a_planted_bug_is_found_and_shrunk")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("version", "pattern"),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,7 +19,8 @@ HEAD = """
     import pytest
     from podwire.emulator.testing.plugin import forks
 
-    forks._worker_count = lambda _: 3
+    assert callable(forks.cpu_share)
+    forks.cpu_share = lambda _: 3
     pytestmark = pytest.mark.podwire(time="virtual", nodes=1, dns=False, explore=2)
 
     def chaos(cluster):
@@ -116,7 +117,6 @@ def test_state_is_restored_and_other_leftovers_are_named(tmp_path: Path) -> None
     assert (tmp_path / "output").read_text() == "run\n" * 3
 
 
-@pytest.mark.thorough
 def test_each_kind_of_change_is_undone(tmp_path: Path) -> None:
     (tmp_path / "users/below").mkdir(parents=True)
     (tmp_path / "users/below/file").write_text("kept")

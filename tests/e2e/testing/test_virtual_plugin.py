@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
+
+from tests.support.inner_pytest import run_plain_pytest
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -95,14 +94,6 @@ async def test_hypothesis(seconds):
 """
 
 
-def run_pytest(directory: Path, source: str, *options: str) -> str:
-    (directory / "test_it.py").write_text(source)
-    command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin", *options]
-    env = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PODWIRE_HOME": str(directory)}
-    done = subprocess.run(command, cwd=directory, env=env, capture_output=True, text=True)
-    return done.stdout + done.stderr
-
-
 @pytest.mark.thorough("-", "*strict*")
 @pytest.mark.parametrize(
     ("options", "mark"),
@@ -116,12 +107,13 @@ def run_pytest(directory: Path, source: str, *options: str) -> str:
 def test_markers_merge_and_fixtures_run_on_the_simulated_loop(
     options: str, mark: str, tmp_path: Path
 ) -> None:
-    out = run_pytest(tmp_path, FIXTURES.format(mark=mark), *options.split())
+    files = {"test_it.py": FIXTURES.format(mark=mark)}
+    _, out = run_plain_pytest(tmp_path, files, *options.split())
     assert "= 2 passed" in out, out
 
 
 def test_a_marker_has_its_effect_or_is_rejected(tmp_path: Path) -> None:
-    out = run_pytest(tmp_path, MISTAKES)
+    _, out = run_plain_pytest(tmp_path, {"test_it.py": MISTAKES})
     assert "1 failed, 1 passed, 1 skipped, 5 errors" in out, out
     for message in (
         "expected 'real' or 'virtual', got 'Virtual'",
