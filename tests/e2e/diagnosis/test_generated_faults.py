@@ -10,17 +10,19 @@ from tests.judge.report import MIN_RIGHT_CAUSES, describe, summary, totals
 
 # One block for each kind of cluster.
 SEEDS = range(80)
-MIN_FAULTS = 60
+# Shares of the runs, and of the remedies that have a command.
+MIN_FAULTS = 0.75
 MIN_REPAIRS = 0.9
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough("all")
+@pytest.mark.parametrize("seeds", [SEEDS[:2], SEEDS], ids=["first", "all"])
 @pytest.mark.timeout(1200)
-def test_generated_faults_are_explained_and_repaired() -> None:
-    results = [*run_plans(map(plan_of, SEEDS))]
+def test_generated_faults_are_explained_and_repaired(seeds: range) -> None:
+    results = [*run_plans(map(plan_of, seeds))]
     print(*(describe(each) for each in results if each.failures), summary(results), sep="\n")
     assert [each.seed for each in results if each.error] == []
-    assert sum(each.state == "fault" for each in results) >= MIN_FAULTS
+    assert sum(each.state == "fault" for each in results) >= MIN_FAULTS * len(seeds)
     for tool in ("trace", "diagnose"):
         total = totals(results, tool)
         assert (total.false_healthy, total.false_alarms, total.harmful) == (0, 0, 0), tool

@@ -63,7 +63,10 @@ async def test_the_gossip_scenario_prints_the_events_of_the_daemons(podwire: Pod
     assert podwire.name not in os.listdir(podwire.home)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/e2e/packaging/test_installing.py::"
+    "test_without_kubectl_the_demo_works_and_up_and_doctor_agree"
+)
 def test_every_step_of_the_demo_passes(podwire: Podwire) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
     # Weave drops a silent link after a minute.
@@ -87,7 +90,6 @@ def test_a_demo_that_is_killed_leaves_no_cluster(podwire: Podwire) -> None:
     assert podwire.name not in os.listdir(podwire.home)
 
 
-@pytest.mark.thorough
 def test_the_demo_on_racks(podwire: Podwire) -> None:
     out = podwire.run(demo_command(podwire, "--racks", "--network", "calico"), timeout_s=240).out
     assert "✓ 7 steps passed" in out, out

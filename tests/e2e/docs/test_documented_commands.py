@@ -44,7 +44,7 @@ NOT_RUN: Final = {
     "helm template shop ./chart | podwire reach -": "tests/e2e/cli/test_reach.py",
     "podwire reach new/ --base old/ -o markdown": "tests/e2e/cli/test_reach.py",
     "podwire reach dump.yaml --without zone=b": "tests/sim/reach/test_reach.py",
-    "make demo": "tests/e2e/docs/test_demo.py",
+    "make demo": ".ci/run runs it",
     "make test": "it runs this test",
 }
 # What a reader without kubectl gets; --builtin hides the one that is installed here.

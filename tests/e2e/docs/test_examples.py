@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 import yaml
 
+from tests.support import builders
 from tests.support.harness import Podwire
 
 if TYPE_CHECKING:
@@ -68,14 +69,9 @@ CHECKS: Final = {
     "kubia-rollout": ("curl -s http://kubia.$HERE", "This is v1 running in pod kubia-"),
 }
 LIMIT_S: Final = 60.0
-CLIENT: Final = {
-    "apiVersion": "v1",
-    "kind": "Pod",
-    "metadata": {"name": "client", "namespace": "default"},
-    "spec": {
-        "containers": [{"name": "client", "image": "nicolaka/netshoot", "command": ["sleep", "1d"]}]
-    },
-}
+CLIENT: Final = builders.pod(
+    "client", image="nicolaka/netshoot", command=builders.SLEEP, namespace="default"
+)
 
 
 def objects() -> Iterator[dict[str, Any]]:

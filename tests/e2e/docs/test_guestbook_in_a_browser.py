@@ -47,7 +47,6 @@ def until_replicated(podwire: Podwire, entry: str) -> None:
     wait_for(f"both replicas have {entry}", lambda: redis(podwire, "slave").count(entry) == 2)
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine")
 async def test_the_guestbook_keeps_entries_over_every_browser_access_path(
     coreos: Podwire, tmp_path: Path

@@ -94,7 +94,6 @@ def test_bird_2_learns_the_blocks_and_announces_a_network(calico: Podwire, tmp_p
     check_gone(calico)
 
 
-@pytest.mark.thorough
 def test_gobgp_learns_the_blocks_and_announces_a_network(calico: Podwire, tmp_path: Path) -> None:
     program, client = bgp_peers.gobgpd(), bgp_peers.gobgp()
     if program is None or client is None:

@@ -11,7 +11,9 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any
 
 import pytest
+import yaml
 
+from tests.support.builders import pod
 from tests.support.harness import Podwire, wait_for
 from tests.support.networks.calico_tutorial import CLUSTER_YAML, NODEPORT_YAML
 
@@ -65,16 +67,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterato
         podwire.podwire("down")
 
 
-def pod(name: str, node: str, namespace: str = "default") -> str:
-    return (
-        f"{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, namespace: {namespace}}}, "
-        f"spec: {{nodeName: {node}, containers: [{{name: c, image: 'nginx:1.7.9'}}]}}}}"
-    )
-
-
 def create(cluster: Podwire, name: str, node: str, namespace: str = "default") -> str:
     """Create a pod and return its address; addresses are assigned in sequence."""
-    cluster.kubectl("create", "-f", "-", stdin=pod(name, node, namespace))
+    manifest = pod(name, node, image="nginx:1.7.9", namespace=namespace)
+    cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(manifest))
     return str(
         wait_for(
             f"pod {name} has an address",
@@ -84,7 +80,7 @@ def create(cluster: Podwire, name: str, node: str, namespace: str = "default") -
 
 
 def test_the_routing_tables_match_the_tutorial_exactly(cluster: Podwire) -> None:
-    earlier = "\n---\n".join(pod(f"earlier-{number}", "kube-1") for number in range(13))
+    earlier = yaml.safe_dump_all(pod(f"earlier-{number}", "kube-1") for number in range(13))
     cluster.kubectl("create", "-f", "-", stdin=earlier)
     held = {
         str(wait_for("an address", lambda name=f"earlier-{number}": ip_of(cluster, name)))
@@ -124,7 +120,9 @@ def has_lines(cluster: Podwire, node: str, count: int) -> list[str]:
     return lines if len(lines) == count else []
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/e2e/docs/test_typed_calico_tutorial.py::test_routing_and_services"
+)
 def test_routing_traffic_and_services_step_by_step(cluster: Podwire) -> None:
     # The last exercise, after which nginx's image is on the machine.
     create(cluster, "last-exercise", "kube-1")
