@@ -12,7 +12,6 @@ import pytest_asyncio
 from podwire.emulator.cli.main import main
 from tests.support.browser import CHROMIUM, browser
 from tests.support.browser_session import replayed_by_command
-from tests.support.effort import is_thorough
 from tests.support.lesson_page import (
     ELAPSED,
     MAP,
@@ -163,13 +162,13 @@ async def hand_in(page: Page, directory: Path) -> str:
     return await asyncio.to_thread(replayed_by_command, file.read_bytes())
 
 
-async def solve_services(page: Page) -> None:
-    assert await check(page) == "failed"
+async def use_editor(page: Page) -> None:
+    assert (await run(page, "kubectl create configmap note --from-literal=state=draft"))[0] == 0
     await page.click(".xterm-screen")
-    await page.call("Input.insertText", text="kubectl edit service web")
+    await page.call("Input.insertText", text="kubectl edit configmap note")
     await page.press("Enter")
     text = await page.until("document.querySelector('.editor textarea').value", WAIT_S)
-    await page.type(".editor textarea", text.replace("website", "web").replace("8080", "80"))
+    await page.type(".editor textarea", text.replace("draft", "final"))
     await page.press("Tab")
     assert (await page.evaluate("document.activeElement.value")).endswith("\n  ")
     for key in ("Escape", "Tab", "Escape"):  # leaves the text, and keeps the changes
@@ -177,7 +176,8 @@ async def solve_services(page: Page) -> None:
     assert await page.evaluate("document.activeElement.textContent") == "Save"
     await page.click(".editor button", "Save")
     await page.until(f"{SCREEN}.includes('edited')", WAIT_S)
-    assert await check(page) == "solved"
+    await until_prompt(page)
+    assert "state: final" in (await run(page, "kubectl get cm note -o yaml | grep state"))[1]
 
 
 async def watch_without_input(page: Page) -> None:
@@ -267,16 +267,12 @@ async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
 
     await page.click("#result a")
     await page.until("document.title.includes('Service')")
-    await until_prompt(page)
-    await solve_services(page)
-    solved = ["#overlay", "#services"]
-    if is_thorough():
-        await open_task(page, "gossip")
-        await solve_gossip(page)
-        solved.append("#gossip")
+    await open_task(page, "gossip")
+    await solve_gossip(page)
     await open_task(page, "flannel-tour")
     await begin_walkthrough(page)
     await open_task(page, "playground")
+    await use_editor(page)
     await use_playground(page)
     assert 50 < (await usage(page))[1] < 400
     assert 5e6 < sum(server.sizes.values()) <= 20e6
@@ -284,7 +280,7 @@ async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
     await page.click(".brand")
     await page.reload()
     await page.until("document.querySelector('.card')")
-    assert await page.evaluate(SOLVED) == solved
+    assert await page.evaluate(SOLVED) == ["#overlay", "#gossip"]
     assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
     # The policy reports a blocked request here, also one of the worker.
     assert page.errors == []

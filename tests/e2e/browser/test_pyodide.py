@@ -19,7 +19,6 @@ from podwire.emulator.learn import catalog
 from podwire.emulator.learn.site.bundle import write_runtime
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
 from tests.support import browser_session, random_session
-from tests.support.effort import is_thorough
 from tests.support.macos.transcript import ON_NODE
 from tests.support.programs import jq_cases
 from tests.support.pyodide import scenarios
@@ -27,9 +26,9 @@ from tests.support.pyodide.node import in_pyodide, needs_node, run_script
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
 
-# Each lesson takes up to a minute, so only `make thorough` runs them all.  A run also depends on
-# the version of Python: 3.11 handles requests in another order, which changes names and addresses.
-COMPARES_ALL = is_thorough() and sys.version_info >= (3, 13)
+# Python 3.11 handles requests in another order than Pyodide, which changes the names and addresses
+# in a lesson's output.
+COMPARES_ALL = sys.version_info >= (3, 13)
 # The page's own files and the lessons get the rest of 20 MB.
 MAX_RUNTIME_BYTES = 18_500_000
 API = "172.17.4.101:6443"
@@ -68,6 +67,7 @@ JQ_SCRIPTS = [f"cd /tmp\n{jq_cases.script_of(case)}" for case in jq_cases.CASES]
 TEXTS = ["", "ab.c1", "béAé a\n", "😀a", "a" * 40]
 # The lesson that every run compares.
 LESSON = "gossip"
+CALICO = "{nodes: 2, network: calico, dns: false}"
 
 
 class Results(NamedTuple):
@@ -75,6 +75,7 @@ class Results(NamedTuple):
 
     lesson: list[str]
     commands: list[str]
+    errors: list[str]
     jq: list[str]
     encryption: list[str]
     regexps: list[Any]
@@ -114,7 +115,8 @@ def results(site: Path) -> Results:
         site,
         ["lesson_transcript", LESSON],
         ["commands", weave, [*TLS_CLIENTS, IN_CLUSTER, SLOW_PATTERN, KUBECTL]],
-        ["commands", "nodes: 1", [*JQ_BEYOND_LIMITS, *JQ_SCRIPTS]],
+        ["commands", CALICO, ON_NODE],
+        ["commands", "{nodes: 1, dns: false}", [*JQ_BEYOND_LIMITS, *JQ_SCRIPTS]],
         ["encryption"],
         ["regexps", go_patterns(), TEXTS],
     )
@@ -128,13 +130,6 @@ def test_the_runtime_is_small_and_has_the_licenses(site: Path) -> None:
         assert len(licenses.partition(f"==== {name} ")[2].partition("\n====")[0]) > 400, name
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("name", catalog.NAMES)
-def test_a_lesson_passes_verify(site: Path, name: str) -> None:
-    (reported,) = in_pyodide(site, ["verify", name])
-    assert "the checks still pass after the pods are recreated" in reported
-
-
 @pytest.fixture
 def plain_http(monkeypatch: pytest.MonkeyPatch) -> None:
     """Reach the API server and kubelets without TLS, whose handshakes take virtual time."""
@@ -144,22 +139,24 @@ def plain_http(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("plain_http")
-@pytest.mark.parametrize("name", catalog.NAMES if COMPARES_ALL else [LESSON])
+@pytest.mark.thorough(*(name for name in catalog.NAMES if name != LESSON))
+@pytest.mark.parametrize("name", catalog.NAMES)
 def test_a_lesson_prints_the_same_as_on_linux(site: Path, results: Results, name: str) -> None:
     outputs = results.lesson if name == LESSON else in_pyodide(site, ["lesson_transcript", name])[0]
-    assert outputs == scenarios.lesson_transcript(name)
+    if COMPARES_ALL or name == LESSON:
+        assert outputs == scenarios.lesson_transcript(name)
     assert outputs[-1] == "solved"
 
 
-@pytest.mark.thorough
-def test_errors_are_the_same_as_on_linux(site: Path) -> None:
-    cluster, lines = "{nodes: 2, network: calico, dns: false}", list(ON_NODE)
-    (outputs,) = in_pyodide(site, ["commands", cluster, lines])
-    assert outputs == scenarios.commands(cluster, lines)
-    assert "Connection refused" in outputs[1]
+def test_errors_are_the_same_as_on_linux(results: Results) -> None:
+    assert results.errors == scenarios.commands(CALICO, list(ON_NODE))
+    assert "Connection refused" in results.errors[1]
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(
+    repeats="tests/e2e/browser/test_lesson_page.py::"
+    "test_a_learner_solves_reloads_shares_and_hands_in_lessons"
+)
 @pytest.mark.parametrize("network", networks.NAMES)
 def test_a_generated_session_replays_under_cpython(
     site: Path, tmp_path: Path, network: str

@@ -15,24 +15,20 @@ from tests.support.browser_session import replayed_by_command
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 ROOT = Path(__file__).parents[3]
+# test_pyodide.py records the sessions of seed 1.
+SEED = 2
+COMMANDS = 20
 
 
-@pytest.mark.parametrize(
-    ("network", "seed"),
-    [
-        ("gossip", 0),
-        *(
-            pytest.param(network, seed, marks=pytest.mark.thorough)
-            for network in networks.NAMES
-            for seed in range(1, 4)
-        ),
-    ],
+@pytest.mark.thorough(
+    repeats="tests/e2e/browser/test_lesson_page.py::"
+    "test_a_learner_solves_reloads_shares_and_hands_in_lessons"
 )
-def test_other_process_without_the_map_has_the_same_output(network: str, seed: int) -> None:
+@pytest.mark.parametrize("network", networks.NAMES)
+def test_other_process_without_the_map_has_the_same_output(network: str) -> None:
     """The recording has no TLS either, whose signatures have random lengths."""
     recording = (sys.executable, "-X", AS_IN_BROWSER, "-m", "tests.support.random_session")
-    commands = 20 if seed else 3
-    log = subprocess.check_output([*recording, network, str(seed), str(commands)], cwd=ROOT)
+    log = subprocess.check_output([*recording, network, str(SEED), str(COMMANDS)], cwd=ROOT)
     assert replayed_by_command(log).endswith("The output is the same as in the recording.\n")
 
 

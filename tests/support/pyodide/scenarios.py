@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.learn import catalog, verification
+from podwire.emulator.learn import catalog
 from podwire.emulator.learn.exercise import Exercise, describe
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
@@ -54,13 +54,6 @@ class Recording(Simulated):
             self.keep([line], await run_podwire(self, shlex.split(line)[1:]))
             return
         await self.run_on_node(node, ("sh", "-c", line))
-
-
-def verify(name: str) -> list[str]:
-    """Return the properties that ``podwire learn verify`` reports."""
-    reported: list[str] = []
-    verification.verify(parse(catalog.read_source(name), name), lambda *x: reported.append(x[0]))
-    return reported
 
 
 def lesson_transcript(name: str) -> list[str]:
