@@ -49,11 +49,15 @@ def test_the_control_plane_imports_no_parser_of_yaml() -> None:
 
 @pytest.mark.parametrize("name", networks.NAMES)
 def test_a_node_imports_its_own_network_alone(name: str) -> None:
-    load = "from podwire.emulator.cluster.spec.cluster_file import load_spec"
-    code = f"{load}\nnetwork = load_spec('network: {name}').network"
-    read = imported_by(code)
-    assert not any(f"{name}.node" in module for module in read)
-    warm = imported_by(f"{code}\nnetwork.warm_up()")
+    code = f"""
+        import sys
+        from podwire.emulator.cluster.spec.cluster_file import load_spec
+
+        network = load_spec("network: {name}").network
+        assert not [module for module in sys.modules if "agents.{name}.node" in module]
+        network.warm_up()
+    """
+    warm = imported_by(textwrap.dedent(code))
     assert any(f"{name}.node.assembly" in module for module in warm)
     # It may have agents of another one, but not what makes them that network.
     for other in networks.NAMES:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tarfile
 import zipfile
+from importlib.util import cache_from_source
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -71,7 +72,20 @@ def install(wheel: Path, directory: Path) -> Path:
     site = run(python, "-c", "import site; print(site.getsitepackages()[0])", cwd=directory).strip()
     # Added by a file, a directory's own .pth files are not read: no editable podwire comes along.
     (Path(site) / "dependencies.pth").write_text(f"{SITE}\n")
+    reuse_bytecode(Path(site))
     return python
+
+
+def reuse_bytecode(site: Path) -> None:
+    """Give the installed modules this tree's bytecode: compiling costs more than the tests."""
+    for module in site.glob("podwire/**/*.py"):
+        source = ROOT / module.relative_to(site)
+        compiled = Path(cache_from_source(source))
+        if compiled.exists() and module.read_bytes() == source.read_bytes():
+            shutil.copystat(source, module)  # bytecode is valid for one modification time
+            target = Path(cache_from_source(module))
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(compiled, target)
 
 
 @pytest.fixture
