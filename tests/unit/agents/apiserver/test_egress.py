@@ -46,6 +46,7 @@ class World:
         """Start a server whose connections are put into ``accepted``, and return its port."""
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            self._stack.callback(writer.close)  # also keeps the writer from being collected
             self._stack.callback(writer.transport.abort)
             self.accepted.put_nowait((reader, writer))
 
