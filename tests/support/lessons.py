@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from podwire.emulator.base.files.yaml_limits import FAST_PARSER
 from podwire.emulator.learn import verification
 from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
@@ -24,13 +25,13 @@ WALKTHROUGH = MANUAL.partition("````yaml\n")[2].partition("````")[0]
 
 def example_with(**fields: Any) -> str:
     """The example, with some fields replaced."""
-    return yaml.safe_dump({**yaml.safe_load(EXAMPLE), **fields})
+    return yaml.safe_dump({**yaml.load(EXAMPLE, FAST_PARSER), **fields})
 
 
 def walkthrough_with(*steps: dict[str, Any], **fields: Any) -> str:
     """The walk-through, with other steps if some are given, and with some fields replaced."""
     replaced = {"steps": [{"title": "A step", **step} for step in steps]} if steps else {}
-    return yaml.safe_dump({**yaml.safe_load(WALKTHROUGH), **replaced, **fields})
+    return yaml.safe_dump({**yaml.load(WALKTHROUGH, FAST_PARSER), **replaced, **fields})
 
 
 def on_broken_cluster(source: str, scenario: Callable[[Exercise], Awaitable[None]]) -> None:

@@ -75,6 +75,11 @@ class Rect(NamedTuple):
 
     def is_crossed(self, start: Point, end: Point) -> bool:
         """Whether a straight line has a point inside."""
+        left, top, right, bottom = self
+        (x, y), (to_x, to_y) = start, end
+        is_beside = x <= left >= to_x or x >= right <= to_x
+        if is_beside or y <= top >= to_y or y >= bottom <= to_y:
+            return False  # both ends are beyond one edge, as with most lines
         enter, leave = 0.0, 1.0
         for at, to, low, high in zip(start, end, self[:2], self[2:], strict=True):
             if at != to:

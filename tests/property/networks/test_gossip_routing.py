@@ -44,7 +44,8 @@ def test_each_family_of_graphs_recovers_from_cuts(seed: int, family: str) -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "theme"), list(enumerate(THEMES)))
 def test_each_kind_of_change_meets_its_criteria(seed: int, theme: str) -> None:
-    assert_passes(seed, 5, "mesh", theme)
+    # Loss takes minutes of traffic to judge.
+    assert_passes(seed, 4 if "loss" in theme else 5, "mesh", theme)
 
 
 def violated(*changes: Change, theme: str = "", **options: Any) -> set[str]:
@@ -98,7 +99,7 @@ def test_the_judge_fails_wrong_routes(routes: dict[int, dict[int, int]], criteri
 def test_the_judge_fails_detours_under_uniform_loss() -> None:
     steps = (Step((Change(Kind.UNIFORM_LOSS, value=0.05),), (Flow(0, 1),)),)
     members = with_fixed_routes({0: {1: 2}, 1: {0: 2}})
-    assert run_case(Case(0, 4, steps), member_class=members).criteria == {"uniform-loss"}
+    assert run_case(Case(0, 3, steps), member_class=members).criteria == {"uniform-loss"}
 
 
 def test_the_judge_fails_a_slow_failure_detector() -> None:

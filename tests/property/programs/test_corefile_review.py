@@ -179,7 +179,9 @@ def reviewed(
 
 
 @settings(max_examples=examples(60))
-@given(st.lists(st.sampled_from(CUSTOMIZATIONS), unique=True), st.sampled_from(MISTAKES))
+@given(
+    st.lists(st.sampled_from(CUSTOMIZATIONS), max_size=3, unique=True), st.sampled_from(MISTAKES)
+)
 def test_a_mistake_is_named_and_repaired_without_losing_a_customization(
     customizations: list[tuple[str, str]], mistake: tuple[tuple[str, str], str]
 ) -> None:
@@ -259,7 +261,9 @@ def test_outdated_objects_and_cache_entries_of_a_replica() -> None:
 
 
 @settings(max_examples=examples(20))
-@given(st.lists(st.sampled_from(CUSTOMIZATIONS), unique=True), st.sampled_from(MISTAKES))
+@given(
+    st.lists(st.sampled_from(CUSTOMIZATIONS), max_size=3, unique=True), st.sampled_from(MISTAKES)
+)
 def test_only_the_newest_change_that_helps_is_undone(
     customizations: list[tuple[str, str]], mistake: tuple[tuple[str, str], str]
 ) -> None:

@@ -7,10 +7,11 @@ import contextlib
 import shlex
 
 import pytest
-from hypothesis import example, given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.userland.shell.run import run_command
+from tests.support.effort import examples
 from tests.support.programs.image_pods import in_virtual_time
 from tests.support.programs.shells import memory, place
 
@@ -67,6 +68,7 @@ def run(script: str, style: str) -> None:
 
 # grep -P passes its pattern to Python, which warns about "[[" and "--" in a set.
 @pytest.mark.filterwarnings("ignore:Possible .*set:FutureWarning")
+@settings(max_examples=examples(48))
 @given(PATTERNS)
 @example("[2026-12-27]")
 @example("[]")

@@ -41,6 +41,7 @@ import aiohttp
 import yaml
 
 from podwire.emulator.base.clock import Clock
+from podwire.emulator.base.files.yaml_limits import FAST_PARSER
 from tests.support.apiserver.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:
@@ -114,7 +115,7 @@ class _Client:
                     yield line
                 return
             case "create":
-                self._begin(rest, yaml.safe_load(manifest))
+                self._begin(rest, yaml.load(manifest, FAST_PARSER))
                 sent = self._manifest
                 answer = self._created = await self._ask("POST", "", sent)
             case "with":
@@ -182,7 +183,7 @@ def _edit(obj: Obj, changes: str, prefix: str = "") -> None:
         for step in steps[:-1]:
             holder = holder[step] if isinstance(step, int) else holder.setdefault(step, {})
         if text:
-            holder[steps[-1]] = yaml.safe_load(text)
+            holder[steps[-1]] = yaml.load(text, FAST_PARSER)
         else:
             del holder[steps[-1]]
 

@@ -13,7 +13,7 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
-from tests.support.net.kernel_timers import KernelTimers
+from tests.support.net.kernel_timers import SingleKernelTimer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -24,18 +24,6 @@ EPOCH_S: Final = 1_525_874_322.0
 LIMIT_S: Final = 1000.0
 
 
-class _Timers(KernelTimers):
-    """Has one timer at a time: with many connections, others would add up."""
-
-    def _run(self) -> None:
-        if self._kernel.get_timer() is not None:
-            self._kernel.handle_timer()
-        if self._handle is not None:
-            self._handle.cancel()
-        if (at := self._kernel.get_timer()) is not None:
-            self._handle = self._loop.call_at(at, self._run)
-
-
 class BridgedPods:
     """A node's bridge; pods have addresses in 10.2.59.0/24."""
 
@@ -43,7 +31,7 @@ class BridgedPods:
         loop = asyncio.get_running_loop()
         self.clock = loop_clock(loop, EPOCH_S)
         self._kernel = Kernel("w1", clock=loop.time, rng=random.Random(3))
-        _Timers(self._kernel)
+        SingleKernelTimer(self._kernel)
         self._kernel.root.link_add("cni0", "bridge", mac=b"\x02\0\0\0\0\x02")
         self._kernel.root.link_set("cni0", up=True)
 

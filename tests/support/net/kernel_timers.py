@@ -35,3 +35,15 @@ class KernelTimers:
         self._kernel.on_work = lambda: None
         if self._handle is not None:
             self._handle.cancel()
+
+
+class SingleKernelTimer(KernelTimers):
+    """Has one timer at a time: with many connections, others would add up."""
+
+    def _run(self) -> None:
+        if self._kernel.get_timer() is not None:
+            self._kernel.handle_timer()
+        if self._handle is not None:
+            self._handle.cancel()
+        if (at := self._kernel.get_timer()) is not None:
+            self._handle = self._loop.call_at(at, self._run)

@@ -43,7 +43,7 @@ from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.workloads.context import ContainerContext
 from tests.support.client_versions import CACHE
-from tests.support.net.kernel_timers import KernelTimers
+from tests.support.net.kernel_timers import SingleKernelTimer
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -283,7 +283,7 @@ class OwnServer(Server):
         self._loop = self.loop = SimLoop()
         asyncio.set_event_loop(self._loop)
         kernel = Kernel("w1", clock=self._loop.time, rng=random.Random(3))
-        KernelTimers(kernel)
+        SingleKernelTimer(kernel)
         pod = kernel.netns_add("pod")
         pod.link_set("lo", up=True)
         self._network = self.network = StackNetwork(

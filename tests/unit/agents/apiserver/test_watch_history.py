@@ -40,7 +40,6 @@ def test_the_history_is_bounded_and_reports_its_oldest_revision() -> None:
         bucket.since(bucket.oldest - 1)
 
 
-@pytest.mark.slow
 def test_the_history_of_large_objects_is_shorter(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache, "WATCH_RING_BYTES", 165_000)
     bucket = Bucket(1)

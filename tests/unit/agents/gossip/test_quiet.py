@@ -179,13 +179,15 @@ def test_each_of_three_members_is_declared_dead_after_5_to_8_s(
         assert 4.99 < Speakers(3, victim, talkative).detection_s(fault, victim) < 8.2
 
 
-@pytest.mark.thorough("3-*", "10-*", "2-hang", "2-partition", "2-one-way cut")
+@pytest.mark.thorough("*-30-*")
 @pytest.mark.parametrize("fault", ["power loss", "hang", "partition", "one-way cut"])
-@pytest.mark.parametrize("count", [2, 3, 10])
-def test_detection_takes_as_long_as_with_a_probe_in_every_interval(fault: str, count: int) -> None:
+@pytest.mark.parametrize(("count", "seeds"), [(2, 2), (2, 30), (3, 30), (10, 30)])
+def test_detection_takes_as_long_as_with_a_probe_in_every_interval(
+    fault: str, count: int, seeds: int
+) -> None:
     quiet, talkative = (
         statistics.mean(
-            Speakers(count, seed, numbers).detection_s(fault, seed % count) for seed in range(30)
+            Speakers(count, seed, numbers).detection_s(fault, seed % count) for seed in range(seeds)
         )
         for numbers in ((), range(count))
     )

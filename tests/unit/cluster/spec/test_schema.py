@@ -15,6 +15,7 @@ from jsonschema import Draft7Validator
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yaml_limits import FAST_PARSER
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.spec.cluster_file import API_VERSION, load_spec
 from podwire.emulator.cluster.spec.field_descriptions import DESCRIPTIONS
@@ -90,7 +91,7 @@ def cluster_files() -> Iterator[tuple[str, Any]]:
             for text in texts:
                 # Manifests with several documents or with placeholders are not cluster files.
                 with contextlib.suppress(yaml.YAMLError):
-                    document = yaml.load(textwrap.dedent(text), yaml.CSafeLoader)
+                    document = yaml.load(textwrap.dedent(text), FAST_PARSER)
                     if is_cluster_file(document):
                         yield path.relative_to(ROOT).as_posix(), document
 

@@ -181,7 +181,6 @@ def test_unavailable_metrics_deactivate_scaling() -> None:
     assert world.condition("ScalingActive") == ("False", "FailedGetPodsMetric")
 
 
-@pytest.mark.slow
 def test_any_load_is_eventually_served_without_flapping() -> None:
     rng = random.Random(9)
     for most in (2, 5, 12, 30):

@@ -6,8 +6,6 @@ import datetime
 import random
 from typing import Any
 
-import pytest
-
 from podwire.agents.controllers.cronjob.core import (
     CronPlan,
     job_name,
@@ -160,7 +158,6 @@ def test_a_new_schedule_catches_up_on_nothing() -> None:
     assert next_start_s(cron(created_s_ago=86400, schedule="0 * * * *"), NOON + 600) == 3000.1
 
 
-@pytest.mark.slow
 def test_weeks_with_stops_and_slow_jobs_have_one_job_for_each_time() -> None:
     """Whatever the controller misses: no time twice, none of the future, and policies hold."""
     rng = random.Random(5)
