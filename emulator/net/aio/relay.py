@@ -245,8 +245,6 @@ async def join(one: Stream, other: Stream) -> None:
     finally:
         for copy in copies:
             copy.cancel()
-        try:
-            await asyncio.gather(*copies, return_exceptions=True)
-        finally:
-            for end in (writer, far_writer):
-                end.close()
+        await asyncio.gather(*copies, return_exceptions=True)
+        for end in (writer, far_writer):
+            end.close()
