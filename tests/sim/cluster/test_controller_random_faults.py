@@ -21,7 +21,7 @@ from podwire.emulator.kube.client.resource import (
     SERVICES,
 )
 from podwire.emulator.net.sim.world import World, simulate
-from tests.support.effort import examples
+from tests.support.effort import examples, is_thorough
 
 if TYPE_CHECKING:
     import random
@@ -217,7 +217,7 @@ def test_controllers_keep_their_invariants_under_random_faults(seed: int, tmp_pa
         async with asyncio.TaskGroup() as group:
             watching = group.create_task(pods.run())
             await world.until(lambda: sum(map(is_ready, storm.mine())) == storm.replicas)
-            await storm.blow(100)
+            await storm.blow(100 if is_thorough() else 30)
 
             def used() -> list[str]:
                 return sorted(pod["status"].get("podIP", "") for pod in pods.lister.list())

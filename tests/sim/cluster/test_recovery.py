@@ -16,7 +16,7 @@ LONG_S = 70.0
 
 
 @pytest.mark.slow
-@pytest.mark.podwire(time="virtual", nodes=NODES)
+@pytest.mark.podwire(time="virtual", nodes=NODES, dns=False)
 async def test_a_new_pod_and_service_work_soon_after_each_fault(podwire_cluster: Cluster) -> None:
     await prepare(podwire_cluster)
     long_ones = [Case(kind, "controlplane") for kind in ("poweroff", "hang")]

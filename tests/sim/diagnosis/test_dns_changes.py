@@ -48,6 +48,11 @@ async def restart(cluster: Cluster) -> None:
     await asyncio.sleep(RESTART_S)
 
 
+async def keep_one_replica(cluster: Cluster) -> None:
+    """Make rollouts, lookups and reviews cheaper, for a test that has many of them."""
+    await sh(cluster, "node-0", "kubectl -n kube-system scale deployment coredns --replicas=1")
+
+
 async def start_client(cluster: Cluster, name: str, **spec: Any) -> None:
     """Start a pod with glibc."""
     manifest = pod(name, "node-0")
@@ -123,6 +128,7 @@ async def test_a_trace_fails_if_another_server_has_the_name_of_a_service(
 async def test_changes_of_a_customized_corefile(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
+    await keep_one_replica(cluster)
     address = (await cluster.get("service/web"))["spec"]["clusterIP"]
     entry = f"{address} shop.example"
     custom = with_plugin(f"hosts {{; {entry}; 192.0.2.1 db.example; fallthrough; }}") + WILDCARD
@@ -159,6 +165,7 @@ async def test_changes_of_a_customized_corefile(podwire_cluster: Cluster) -> Non
 async def test_imported_files_and_the_settings_of_a_workload(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
+    await keep_one_replica(cluster)
 
     async def set_custom(**files: str) -> None:
         metadata = {"name": "coredns-custom", "namespace": "kube-system"}

@@ -47,7 +47,7 @@ async def connects(cluster: Cluster, source: str, url: str = "http://web") -> bo
     return not (await cluster.exec(source, "curl", "-fsS", "-m", "2", url)).exit_code
 
 
-@pytest.mark.podwire(time="virtual", nodes=2)
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_the_remedy_restores_a_changed_field(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
