@@ -121,6 +121,7 @@ def test_without_clients_nodes_connect_to_routers_on_demand(tmp_path: Path) -> N
     simulate("racks: 2\nnodes: 2\ndns: false\n", tmp_path, scenario)
 
 
+@pytest.mark.thorough("gossip", "weave")
 @pytest.mark.parametrize(
     "network",
     ["gossip", "weave", "{type: calico, ipipMode: Always}", "{type: flannel}\nrbac: true"],

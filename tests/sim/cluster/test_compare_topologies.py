@@ -26,6 +26,7 @@ def measure(network: str, topology: str, **changes: Any) -> Mapping[str, float]:
     return run(Job(condition._replace(**changes), 1, graph), lambda _: None).values
 
 
+@pytest.mark.thorough("calico")
 @pytest.mark.parametrize("network", ["flannel", "calico"])
 def test_without_relays_only_neighbors_deliver(network: str) -> None:
     values = measure(network, LINE, settle_s=2.0)

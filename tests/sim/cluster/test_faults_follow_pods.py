@@ -144,6 +144,7 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     ).exit_code
 
 
+@pytest.mark.thorough("gossip")
 @pytest.mark.slow
 @pytest.mark.parametrize("network", ["weave", "gossip"])
 def test_workloads_and_the_delay_between_zones(network: str, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ NETWORKS = [
 ]
 
 
+@pytest.mark.thorough("weave", "gossip")
 @pytest.mark.parametrize("network", NETWORKS)
 async def test_it_is_reported_until_it_restarts(podwire_cluster, network) -> None:
     cluster = podwire_cluster

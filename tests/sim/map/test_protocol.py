@@ -241,6 +241,7 @@ def test_weave_loses_heartbeats_gossips_its_topology_and_takes_two_hops():
     run(scenario, "weave", 3)
 
 
+@pytest.mark.thorough("45", "65")
 @pytest.mark.parametrize("wait_s", [45, 55, 65])
 def test_weave_counts_down_to_the_moment_at_which_the_connection_closes(wait_s):
     async def scenario(cluster):

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 NETWORK = Weave(Prefix.parse("10.32.0.0/12"), joining=IN_ORDER, seed=25)
 
 
+@pytest.mark.thorough("2", "3")
 @pytest.mark.parametrize("seed", range(4))
 def test_the_last_node_requests_addresses_from_the_same_peer(seed: int, tmp_path: Path) -> None:
     async def scenario(world: World) -> list[str]:
