@@ -72,6 +72,7 @@ def test_markdown_becomes_elements(markdown: str, expected: str) -> None:
         "<script>alert(1)</script> <img src=x> <!-- a --> &amp; &#65;",
         "10.2.*.* and 10.*.0.* and *.*.svc, 2*3*4, cali* or veth*, a * b * c, *.yaml and a.*",
         "ip_forward, rp_filter, _http._tcp.web, __name__",
+        "veth*a* or a=_b_",
         r"kubernetes\.io, 'a\|b', \\, \$HOME",
         "items[0](a) and [b]",
         "[node-0]: unreachable",
