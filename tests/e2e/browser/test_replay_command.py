@@ -34,7 +34,7 @@ def test_other_process_without_the_map_has_the_same_output(network: str) -> None
 
 def test_endless_session_exits_with_2_at_the_time_limit() -> None:
     moment = {"at": 1, "output": "0:0"}
-    busy = "while true; do dd if=/dev/zero of=/dev/null bs=1M count=4096; done"
+    busy = "dd if=/dev/zero bs=1M count=400000 | sha256sum"
     log = {
         "format": "podwire-session",
         "version": 1,
@@ -46,4 +46,5 @@ def test_endless_session_exits_with_2_at_the_time_limit() -> None:
     command = (sys.executable, "-m", "podwire", "learn", "replay", "-", "--time-limit=3s")
     done = subprocess.run(command, input=json.dumps(log), capture_output=True, text=True)
     assert done.returncode == 2
-    assert "exceeded its time limit of 3 s" in done.stderr
+    (error,) = done.stderr.splitlines()
+    assert "exceeded its time limit of 3 s" in error

@@ -1,10 +1,11 @@
 """The time limit of ``podwire learn replay``."""
 
+import os
+import sys
 import time
 
 import pytest
 
-from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.browser.time_limit import cpu_time_limit, default_limit_s
 from podwire.emulator.cli.main import main
 
@@ -23,13 +24,14 @@ def test_an_invalid_or_misplaced_limit_is_rejected(
     assert "podwire: --time-limit" in capsys.readouterr().err
 
 
-def test_code_that_never_yields_is_interrupted() -> None:
+def test_code_that_never_yields_is_interrupted(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "_exit", sys.exit)
     give_up_at = time.process_time() + 10
 
     def spin() -> None:
         while time.process_time() < give_up_at:
             pass
 
-    with pytest.raises(PodwireError, match="time limit"), cpu_time_limit(0.01):
+    with pytest.raises(SystemExit, match="2"), cpu_time_limit(0.01):
         spin()
     assert time.process_time() < give_up_at
