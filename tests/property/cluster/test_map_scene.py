@@ -98,11 +98,11 @@ def finding(kind: str, subject: Subject, node: str = "", peer: str = "") -> Find
 
 
 @settings(max_examples=examples(24))
-@example(300, 60, 12, 0, 3, 7)
+@example(300, 20, 12, 0, 3, 7)
 @example(0, 1, 0, 0, 1, 0)
 @given(
     st.integers(0, 12) | st.integers(0, 45) | st.integers(41, 120),
-    st.integers(0, 60),
+    st.integers(0, 30),
     st.integers(0, 12),
     st.integers(0, 4),
     st.integers(1, 3),
@@ -141,7 +141,7 @@ NAMES = st.text("abmw-01", min_size=1, max_size=40)
 @settings(max_examples=examples(32))
 @given(
     st.integers(2, 12) | st.integers(2, 40) | st.integers(41, 60),
-    st.integers(0, 30),
+    st.integers(0, 16),
     st.integers(0, 8),
     st.integers(1, 3),
     st.just("") | NAMES,

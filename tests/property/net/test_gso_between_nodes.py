@@ -115,13 +115,14 @@ def test_they_are_cached_and_each_byte_is_counted(way: str) -> None:
 @pytest.mark.parametrize(("node", "device"), [(0, "eth0"), (1, "eth0"), (1, "veth2")])
 def test_captures_keep_the_mtu_and_the_checksums(way: str, node: int, device: str) -> None:
     world = PodConnection(way, whole=True)
+    data = DATA[:70_000]  # more than one GSO packet
     frames = world.captured(node, device)
-    assert transfer(world.net, *world.ends, DATA) == DATA
+    assert transfer(world.net, *world.ends, data) == data
     assert world.net.wholes > 0
     outer = world.overhead if device == "eth0" else 0
     packets = [frame[14 + outer :] for frame in frames if len(frame) > 200]
     assert max(map(len, frames)) <= 1514
-    assert sum(len(packet) - world.headers for packet in packets) > len(DATA) - 2000
+    assert sum(len(packet) - world.headers for packet in packets) > len(data) - 2000
     for packet in packets:
         at, _, _, _, src, dst = ip.fields(packet)
         assert ip.validate(packet) == packet

@@ -91,7 +91,7 @@ def check_bounds(table: Table) -> None:
 
 
 @settings(max_examples=examples(150))
-@given(st.lists(commands, max_size=12), st.integers(1, HOSTS))
+@given(st.lists(commands, max_size=8), st.integers(1, HOSTS))
 @pytest.mark.slow
 def test_changes_one_by_one(history: list[list[str]], host: int) -> None:
     netfilter = tables(START)

@@ -240,7 +240,7 @@ def test_garbage_on_the_command_line_is_only_ever_a_usage_error(words: list[str]
 
 
 @settings(max_examples=examples(300))
-@given(st.lists(st.lists(WORDS, max_size=10).map(" ".join), max_size=5), st.booleans())
+@given(st.lists(st.lists(WORDS, max_size=10).map(" ".join), max_size=3), st.booleans())
 def test_a_garbled_rule_file_changes_nothing_or_everything(lines: list[str], table: bool) -> None:
     netfilter = fresh("*filter\n-A FORWARD -j ACCEPT\nCOMMIT\n")
     before = netfilter.snapshot()

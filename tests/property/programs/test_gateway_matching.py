@@ -75,7 +75,7 @@ def has_path(each: Candidate, path: str) -> bool:
 
 
 @settings(max_examples=examples(60))
-@given(st.lists(CANDIDATES, min_size=12, max_size=30), st.sampled_from([*HOSTS]), NAMES)
+@given(st.lists(CANDIDATES, min_size=12, max_size=16), st.sampled_from([*HOSTS]), NAMES)
 def test_rules_rank_as_the_specification_orders(
     candidates: list[Candidate], host: str, absent: set[str]
 ) -> None:

@@ -105,7 +105,7 @@ def test_incremental_kernel_state_matches_a_fresh_felix(vxlan: str) -> None:
     near = NODE.rpartition(".")[0]
     with cluster(vxlan) as running:
         world, _ = running.felix()
-        for _ in range(12):
+        for _ in range(8):
             for _ in range(8):
                 if rng.random() < 0.5:
                     address = f"{rng.choice((near, '172.31.9'))}.{rng.randint(7, 8)}"

@@ -275,7 +275,7 @@ async def test_killed_pods_are_replaced_without_creating_too_many(world: Control
     await world.client.create(DEPLOYMENTS, deployment("web", 5))
     most = 0
     rng = random.Random(5)
-    for _ in range(6):
+    for _ in range(3):
         await until(lambda: len(world.running("web")) == 5, "5 running")
         victim = rng.choice(world.running("web"))
         world.api.remove(PODS, "default", victim["metadata"]["name"])

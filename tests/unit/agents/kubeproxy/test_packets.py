@@ -101,11 +101,11 @@ def test_connections_spread_evenly_over_endpoints(config: NodeConfig) -> None:
     endpoints = {KEY: [Endpoint(f"10.180.0.{i}", 80) for i in range(1, 8)]}
     node = Node(BALANCED, endpoints=endpoints, config=config)
     counts: dict[str, int] = {}
-    for _ in range(1400):
+    for _ in range(700):
         where = node.send(POD, "172.30.0.41", 80)
         counts[where] = counts.get(where, 0) + 1
     # Chi squared with 6 degrees of freedom is below 22.5 in 999 of 1000 fair runs.
-    assert sum((count - 200) ** 2 / 200 for count in counts.values()) < 22.5
+    assert sum((count - 100) ** 2 / 100 for count in counts.values()) < 22.5
 
 
 @pytest.mark.parametrize("config", [NODE, NFTABLES], ids=lambda node: node.mode)

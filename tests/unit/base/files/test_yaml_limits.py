@@ -17,8 +17,8 @@ from podwire.emulator.base.files.yamltext import MAX_VALUES, load_yaml
     [
         (f"nodes: {'[' * 20_000}{']' * 20_000}", "line 1, column 207: nested too deeply"),
         ("".join(f"{' ' * n}a:\n" for n in range(2000)), "line 201, .*: nested too deeply"),
-        ("nodes:\n" + "- name: n\n" * 200_000, f"line 33333, .*: more than {MAX_VALUES} values"),
-        (f"nodes: [{'1,' * 400_000}]", f"line 1, .*: more than {MAX_VALUES} values"),
+        ("nodes:\n" + "- name: n\n" * 40_000, f"line 33333, .*: more than {MAX_VALUES} values"),
+        (f"nodes: [{'1,' * 110_000}]", f"line 1, .*: more than {MAX_VALUES} values"),
     ],
     ids=["brackets", "indents", "nodes", "numbers"],
 )

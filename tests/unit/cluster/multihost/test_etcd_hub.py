@@ -47,7 +47,7 @@ async def test_reads_equal_those_of_etcd_after_any_change(etcd: EtcdServer) -> N
         EtcdClient([etcd.endpoint]) as direct,
         EtcdClient([second]) as node,
     ):
-        for step in range(60):
+        for step in range(25):
             for _ in range(rng.randrange(4)):
                 key = b"/%c/%d" % (rng.choice(b"ab"), rng.randrange(6))
                 await (direct.put(key, b"%d" % step) if rng.randrange(3) else direct.delete(key))

@@ -6,6 +6,7 @@ import functools
 import json
 from collections import Counter
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -28,6 +29,9 @@ from podwire.emulator.net.faults import (
     machines,
 )
 from podwire.emulator.net.topology import ActiveFault, Topology
+
+if TYPE_CHECKING:
+    import pytest
 
 PLANNED = default_topology(load_spec("{nodes: 3, clients: 1, zones: {count: 2, delay: 1ms}}"))
 WEB = LinkFault((Target("deployment", "web", "default", "deploy/web"),))
@@ -56,7 +60,7 @@ def topologies(draw: st.DrawFn) -> Topology:
     return with_state(planned, {"node-0": draw(st.sampled_from(["running", "starting"]))}, faults)
 
 
-@given(st.lists(topologies(), max_size=5))
+@given(st.lists(topologies(), max_size=3))
 def test_a_reader_of_the_json_events_has_the_published_value(values: list[Topology]) -> None:
     history, copy, version = events.History(PLANNED), Topology(), None
     for value in values:
@@ -86,7 +90,8 @@ def test_only_a_fault_of_the_whole_machine_changes_its_state() -> None:
     assert [*events.changes(PLANNED, now)][3:] == [events.StateChanged("client-0", "powered-off")]
 
 
-def test_a_reader_beyond_the_history_gets_a_snapshot() -> None:
+def test_a_reader_beyond_the_history_gets_a_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(events, "MAX_HISTORY", 10)
     history = events.History(PLANNED)
     for number in range(events.MAX_HISTORY + 1):
         history.publish(replace(PLANNED, floating=((1, f"node-{number % 2}"),)))

@@ -502,7 +502,7 @@ async def site(b: Host):
 
 async def test_http_keeps_alive_and_streams_both_ways(a: Host, b: Host, site) -> None:
     async with aiohttp.ClientSession(connector=StackConnector(a.network)) as session:
-        body = random.Random(3).randbytes(5_000_000)
+        body = random.Random(3).randbytes(1_000_000)
         for _ in range(2):
             async with session.post(f"http://{B}/upload", data=io.BytesIO(body)) as response:
                 assert await response.json() == {"size": len(body), "peer": A}

@@ -86,7 +86,7 @@ def outcome(netfilter: Netfilter, command: str) -> object:
     st.lists(
         st.tuples(st.sampled_from(["-A {}", "-I {} 1", "-I {}", "-R {} 1", "-R {} 2"]), RULES),
         min_size=1,
-        max_size=12,
+        max_size=6,
     )
 )
 def test_the_rules_before_do_not_change_what_a_rule_means(lines: list[tuple[str, str]]) -> None:

@@ -258,7 +258,7 @@ def test_a_rejected_rename_leaves_every_rule_unchanged() -> None:
 def test_parsed_rules_are_forgotten_some_time_after_they_were_deleted() -> None:
     netfilter = fresh()
     kept = "".join(f"-A FORWARD -d 10.0.0.{n}/32 -j DROP\n" for n in range(20))
-    for number in range(1000):
+    for number in range(3 * MAX_CACHED_RULES):
         rule = f"-A FORWARD -s 10.1.{number // 250}.{number % 250}/32 -j ACCEPT\n"
         netfilter.restore(f"*filter\n{kept}{rule}COMMIT\n", noflush=False)
     assert 21 <= len(netfilter.rule_cache) <= MAX_CACHED_RULES

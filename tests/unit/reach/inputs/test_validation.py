@@ -14,7 +14,9 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yaml_limits import FAST_PARSER
 from podwire.emulator.reach.inputs.reader import read
+from tests.support.effort import examples
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,7 +38,7 @@ def errors_of(file: Path, text: str) -> list[str]:
     return [line.removeprefix(f"{file}:") for line in str(caught.value).splitlines()]
 
 
-@settings(max_examples=100)
+@settings(max_examples=examples(160))
 @given(st.sampled_from(KEYS), st.sampled_from(["drop", "double", "swap", "case"]), st.data())
 def test_any_misspelled_key_of_a_policy_is_an_error_in_its_line(
     file: Path, span: tuple[int, int], slip: str, data: st.DataObject
@@ -155,7 +157,7 @@ def slots(value: Any) -> Iterator[tuple[Any, Any]]:
 def test_no_value_causes_another_exception(junk: object) -> None:
     text = f"{WORKLOADS}---\n{POLICIES}".replace("2024-05-01", "today")
     rejected = 0
-    for obj in yaml.safe_load_all(text):
+    for obj in yaml.load_all(text, FAST_PARSER):
         for holder, slot in list(slots(obj)):
             holder[slot], before = copy.deepcopy(junk), holder[slot]
             rejected += 1

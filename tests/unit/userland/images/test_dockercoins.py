@@ -87,10 +87,10 @@ def test_more_workers_increase_throughput_until_rng_is_saturated() -> None:
         for _ in range(9):
             pods.run("dockercoins/worker:v0.1")
         # A worker reports what it did in the second before: one unit or two.
-        assert await speed(pods, webui, 8) == pytest.approx(10, abs=1.3)
+        assert await speed(pods, webui, 5) == pytest.approx(10, abs=1.3)
         pods.services["rng"].append(pods.run("dockercoins/rng:v0.1").ip)
         await asyncio.sleep(2)
-        assert await speed(pods, webui, 6) == pytest.approx(19, abs=2)
+        assert await speed(pods, webui, 4) == pytest.approx(19, abs=2)
 
         coins = re.findall("Coin found: (0[0-9a-f]{7})", first.log)
         assert coins

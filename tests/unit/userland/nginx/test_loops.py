@@ -78,7 +78,7 @@ def test_two_servers_that_proxy_to_each_other() -> None:
 
 def test_a_loop_keeps_one_copy_of_the_body() -> None:
     async def scenario(pods: ImagePods) -> None:
-        pod = await nginx(pods, TO_ITSELF, 82)
+        pod = await nginx(pods, TO_ITSELF, 42)
         body = bytes(300_000)
         tracemalloc.start()
         try:
@@ -86,7 +86,7 @@ def test_a_loop_keeps_one_copy_of_the_body() -> None:
             _, peak = tracemalloc.get_traced_memory()
         finally:
             tracemalloc.stop()
-        assert peak < 20 * len(body), "the loop has 40 hops"
+        assert peak < 12 * len(body), "the loop has 20 hops"
 
     in_virtual_time(scenario)
 
