@@ -189,7 +189,7 @@ def test_a_home_that_is_read_only(tmp_path: Path) -> None:
 
 # The folder of Python's library may be closed to others, so all is imported before.
 LIMITED = f"""
-import ctypes, encodings.idna, importlib, locale, os, resource, shlex, sys, zoneinfo
+import ctypes, encodings.idna, importlib, locale, os, resource, shlex, signal, sys, zoneinfo
 for module in (
     "cli.up", "cluster.launch", "cluster.components.nodes", "cluster.authority",
     "cluster.controlplane", "host.linux.calls",
@@ -203,6 +203,7 @@ os.setgroups([])
 os.setgid({NOBODY})
 resource.setrlimit(resource.RLIMIT_NPROC, (limit, limit))
 os.setuid({NOBODY})
+signal.alarm({2 * ANSWER_S:.0f})  # the time limit excludes the imports
 sys.exit(main())
 """
 
@@ -214,7 +215,7 @@ def test_a_process_limit_that_is_too_low_is_reported_immediately(processes: int)
     with tempfile.TemporaryDirectory(prefix="pw-") as home:
         podwire = Podwire(Path(home), f"few{os.getpid()}")
         argv = [sys.executable, "-c", LIMITED, str(processes), "up", "--name", podwire.name]
-        done = podwire.run([*argv, "--nodes", "2", "--detach"], check=False, timeout_s=2 * ANSWER_S)
+        done = podwire.run([*argv, "--nodes", "2", "--detach"], check=False)
         assert done.code in (1, 2), done
         assert "cannot fork: Resource temporarily unavailable" in done.err
         warning, _ = done.err.splitlines()

@@ -138,7 +138,7 @@ def test_the_first_machine_restarts_and_removes_a_lost_one(
 def test_only_the_first_machine_reaches_an_external_etcd() -> None:
     with Hosts() as hosts:
         a, b = map(hosts.add, "ab")
-        options = ("--unsafe-no-fsync", f"--data-dir={a.home}/external")
+        options = ("--unsafe-no-fsync", "--bcrypt-cost=4", f"--data-dir={a.home}/external")
         with a.spawn([str(real_etcd_binary()), *options], stderr=subprocess.DEVNULL):
             try:
                 enable = [sys.executable, "-c", ENABLE_AUTH]
