@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 
+from tests.support.effort import is_thorough
 from tests.support.etcd.etcd_servers import free_port, kill
+from tests.support.harness import COMMAND_TIMEOUT_S, WARM_PODWIRE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -85,16 +87,11 @@ async def test_an_invalid_start_gives_one_line_and_exit_code_2(tmp_path: Path) -
             ("--name=b", "--initial-cluster=b=http://x:1,c=http://y:1"),
             ("--name=b", "--config-file=/nonexistent"),
         ):
-            process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "podwire.emulator.cli.main", "etcd", *flags),
-                cwd=tmp_path,
-                env=_environment(),
-                stderr=asyncio.subprocess.PIPE,
+            code, _, err = WARM_PODWIRE.run(
+                ["etcd", *flags], _environment(), None, COMMAND_TIMEOUT_S, cwd=str(tmp_path)
             )
-            async with asyncio.timeout(TIMEOUT_S):
-                _, err = await process.communicate()
-            assert process.returncode == 2, flags
-            assert err.count(b"\n") == 1, err
+            assert code == 2, flags
+            assert err.count("\n") == 1, err
         assert not (tmp_path / "b.etcd").exists()
 
 
@@ -105,7 +102,7 @@ async def test_acknowledged_v2_keys_survive_kill_9(tmp_path: Path) -> None:
     acknowledged: dict[str, str] = {}
     index = 0
     async with aiohttp.ClientSession() as session:
-        for life in range(4):
+        for life in range(4 if is_thorough() else 2):
             async with podwire_etcd(tmp_path, *flags) as (process, _):
                 for key, value in acknowledged.items():
                     async with session.get(f"{url}/v2/keys/{key}") as answer:
