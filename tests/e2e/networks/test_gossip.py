@@ -258,5 +258,8 @@ def test_a_real_serf_agent_joins_and_all_see_each_other(podwire: Podwire) -> Non
         )
 
         podwire.podwire("down")
-        states = {name: row[1] for name, row in serf.members().items()}
-        assert states == {"real": "alive", "node-0": "left", "node-1": "left", "node-2": "left"}
+        expected = {"real": "alive", "node-0": "left", "node-1": "left", "node-2": "left"}
+        wait_for(
+            "all nodes have left",
+            lambda: {name: row[1] for name, row in serf.members().items()} == expected,
+        )
