@@ -245,6 +245,12 @@ async def use_playground(page: Page) -> None:
     await page.until(f"{ELAPSED} >= {seconds + 60}", 30)
 
 
+def assert_is_self_contained(page: Page, server: Server) -> None:
+    assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
+    # The policy reports a blocked request here, also one of the worker.
+    assert page.errors == []
+
+
 async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
     page: Page, server: Server, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -265,9 +271,16 @@ async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
     assert "Hints: 1." in transcript
     assert transcript.endswith("Verdict: solved\n")
 
+    assert_is_self_contained(page, server)
     await page.click("#result a")
     await page.until("document.title.includes('Service')")
-    await open_task(page, "gossip")
+
+
+async def test_one_tab_runs_a_lesson_a_walkthrough_and_the_playground(
+    page: Page, server: Server
+) -> None:
+    await page.go(f"{server.url}#gossip")
+    await until_prompt(page)
     await solve_gossip(page)
     await open_task(page, "flannel-tour")
     await begin_walkthrough(page)
@@ -280,10 +293,8 @@ async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
     await page.click(".brand")
     await page.reload()
     await page.until("document.querySelector('.card')")
-    assert await page.evaluate(SOLVED) == ["#overlay", "#gossip"]
-    assert [url for url in page.requests if not url.startswith((server.url, "blob:"))] == []
-    # The policy reports a blocked request here, also one of the worker.
-    assert page.errors == []
+    assert await page.evaluate(SOLVED) == ["#gossip"]
+    assert_is_self_contained(page, server)
 
 
 async def test_the_worker_cannot_reach_another_server(
