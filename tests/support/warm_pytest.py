@@ -7,6 +7,7 @@ its forks stand for a user's pytest.
 from __future__ import annotations
 
 import atexit
+import contextlib
 import gc
 import importlib
 import os
@@ -37,7 +38,9 @@ def preload() -> None:
     gc.disable()  # imports create no garbage
     for name in PRELOADED:
         for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
-            importlib.import_module(module.name)
+            # Adapters import optional libraries, which tests/lowest does not install.
+            with contextlib.suppress(ModuleNotFoundError):
+                importlib.import_module(module.name)
     assert "hypothesis" not in sys.modules, "some runs check that the plugin works without it"
     gc.freeze()  # forks would copy the pages that the collector visits
     gc.enable()
