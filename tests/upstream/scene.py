@@ -93,3 +93,13 @@ async def until_delivered(cluster: Cluster, target: str, namespace: str) -> None
                 await asyncio.sleep(RETRY_S)
     except TimeoutError:
         raise AssertionError(f"{target}: {last}") from None
+
+
+async def check_cut(cluster: Cluster, namespace: str) -> None:
+    """Check that a trace and the diagnosis notice a cut between the client and the application."""
+    service = await cluster.get("service/web", namespace=namespace)
+    async with cluster.cut("node-0", "node-1"):
+        target = service["spec"]["clusterIP"]
+        target = f"[{target}]:80" if ":" in target else f"{target}:80"
+        assert not (await cluster.trace("client", target, namespace=namespace)).delivered
+        assert await cluster.diagnose()

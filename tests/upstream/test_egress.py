@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import datetime
 import ssl
-import sys
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
@@ -19,7 +18,8 @@ from aiohttp import web
 from podwire import Cluster
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.credentials import KUBELET_CLIENT
-from tests.support.upstream import CURRENT, server_directory
+from tests.support.harness import Podwire
+from tests.support.upstream import OLDEST, server_directory
 from tests.upstream import extending, pod_access
 from tests.upstream.scene import new_namespace
 
@@ -27,18 +27,26 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = pytest.mark.e2e
 
 
-@pytest.fixture(scope="module", params=["1.30", CURRENT, "built-in"])
+REPETITIONS = [pytest.param(each, marks=pytest.mark.thorough) for each in (OLDEST, "built-in")]
+
+
+@pytest.fixture(scope="module", params=["shared", *REPETITIONS])
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    if request.param == "shared":
+        yield request.getfixturevalue("shared")
+        return
     directory = "" if request.param == "built-in" else server_directory(request.param)
     started = Cluster(nodes=2, network="weave", kubernetes=directory).start()
     yield started
     started.stop()
 
 
-@pytest.mark.parametrize("transport", ["websocket", "spdy"])
+@pytest.mark.parametrize(
+    "transport", ["websocket", pytest.param("spdy", marks=pytest.mark.thorough)]
+)
 async def test_a_stock_kubectl(cluster: Cluster, transport: str, tmp_path: Path) -> None:
     namespace = await new_namespace(cluster, transport)
     await pod_access.start_pod(cluster, namespace)
@@ -163,10 +171,13 @@ async def test_an_extension_api_server(cluster: Cluster, tmp_path: Path) -> None
     await extending.check_extension_server(cluster, namespace, tmp_path)
 
 
-async def test_the_kubelet_of_an_added_node_is_trusted(cluster: Cluster) -> None:
-    command = ("nodes", "add", "late", "--ip", "172.17.4.77", "--name", cluster.name)
-    adding = await asyncio.create_subprocess_exec(sys.executable, "-m", "podwire", *command)
-    assert await adding.wait() == 0
-    namespace = await new_namespace(cluster, "late")
-    await pod_access.start_pod(cluster, namespace, node="late")
-    await pod_access.check_python_api(cluster, namespace)
+async def test_a_node_joins_with_a_trusted_kubelet_and_leaves(cluster: Cluster) -> None:
+    podwire = Podwire(cluster.kubeconfig.parents[1], cluster.name).podwire
+    await asyncio.to_thread(podwire, "nodes", "add", "late", "--ip", "172.17.4.77")
+    try:
+        namespace = await new_namespace(cluster, "late")
+        await pod_access.start_pod(cluster, namespace, node="late")
+        await pod_access.check_python_api(cluster, namespace)
+    finally:
+        await asyncio.to_thread(podwire, "nodes", "remove", "late")
+    await cluster.wait("node/late", "delete")

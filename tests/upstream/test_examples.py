@@ -23,7 +23,6 @@ SUITE_TIMEOUT_S = 900
 
 pytestmark = [
     pytest.mark.e2e,
-    pytest.mark.thorough,
     pytest.mark.parametrize("version", VERSIONS),
     pytest.mark.timeout(SUITE_TIMEOUT_S + 60),
 ]
@@ -36,6 +35,9 @@ def run_pytest(podwire: Podwire, file: Path, version: str) -> Done:
     return podwire.run(argv, check=False, timeout_s=SUITE_TIMEOUT_S)
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/docs/test_documented_commands.py::test_the_commands_do_what_the_page_shows"
+)
 def test_the_quick_start(version: str, home: Path) -> None:
     up, *commands, down = next(
         step.commands for step in read(README).steps if step.commands[0] == "podwire up --detach"
@@ -60,6 +62,9 @@ def test_the_quick_start(version: str, home: Path) -> None:
         assert shell.type(down).code == 0
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/docs/test_documented_commands.py::test_the_python_example_passes"
+)
 def test_the_pytest_example(version: str, home: Path, tmp_path: Path) -> None:
     (example,) = read(README).python
     (file := tmp_path / "test_example.py").write_text(example)
@@ -69,6 +74,7 @@ def test_the_pytest_example(version: str, home: Path, tmp_path: Path) -> None:
     assert "1 passed" in done.out
 
 
+@pytest.mark.thorough
 def test_an_unchanged_suite_with_a_rolling_update_under_chaos(
     version: str,
     home: Path,

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from tests.support.harness import Done
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = pytest.mark.e2e
 
 CALICO = "crd.projectcalico.org"
 METRICS = "v1beta1.metrics.k8s.io"
@@ -68,13 +68,6 @@ def running(name: str, *import_path: Path, **fields: Any) -> Iterator[Podwire]:
     finally:
         podwire.podwire("down", check=False)
         shutil.rmtree(home, ignore_errors=True)
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Podwire]:
-    network = {"type": "calico"}
-    with running("calico", nodes=2, racks=2, clients=1, rbac=True, network=network) as podwire:
-        yield podwire
 
 
 def apply(cluster: Podwire, manifest: Any, *options: str, check: bool = True) -> Done:
@@ -164,14 +157,7 @@ def test_policies_of_both_kinds_are_enforced(cluster: Podwire) -> None:
         wait_for(f"the {policy['kind']}", lambda: not is_delivered())
         cluster.kubectl("delete", *here, "-f", "-", stdin=json.dumps(policy))
     wait_for("delivery", is_delivered)
-    cluster.kubectl("delete", "namespace", "policies")
-
-
-def test_calico_announces_a_load_balancer_to_the_racks(cluster: Podwire) -> None:
-    here = start_web(cluster, "balanced")
-    until_served_to_client(cluster, here, "198.51.100.")
-    assert cluster.podwire("diagnose").code == 0
-    cluster.kubectl("delete", "namespace", "balanced")
+    cluster.kubectl("delete", "namespace", "policies", "--wait=false")
 
 
 def test_objects_are_deleted_with_their_owner_and_their_namespace(cluster: Podwire) -> None:
@@ -363,28 +349,37 @@ webhooks:
 """
 
 
-def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
-    with running("flat", nodes=2, clients=1, addons={"metrics": False}) as cluster:
-        here = start_web(cluster, "flat")
-        until_served_to_client(cluster, here, "172.17.7.")
+def test_a_client_reaches_a_users_pool_with_an_installation_of_metallb(cluster: Podwire) -> None:
+    here = start_web(cluster, "flat")
+    until_served_to_client(cluster, here, "172.17.7.")
 
-        # Applied twice, as by an upgrade: the control plane's changes must cause no conflict.
-        for number in (5, 6):
-            apply(cluster, _installed_peers(), "--server-side")
-            apply(cluster, _METALLBS_WEBHOOK, "--server-side")
-            pool = metallb("IPAddressPool", "own", {"addresses": [f"172.17.{number}.8/29"]})
-            wait_for("the pool", lambda pool=pool: not apply(cluster, pool, check=False).code)
-            peer = metallb("BGPPeer", "old", {"myASN": 1, "peerASN": 2, "peerAddress": "10.9.9.9"})
-            wait_for("the peer", lambda peer=peer: not apply(cluster, peer, check=False).code)
-        apply(cluster, metallb("L2Advertisement", "own", {}))
-        until_served_to_client(cluster, here, "172.17.6.")
+    # Applied twice, as by an upgrade: the control plane's changes must cause no conflict.
+    for number in (5, 6):
+        apply(cluster, _installed_peers(), "--server-side")
+        apply(cluster, _METALLBS_WEBHOOK, "--server-side")
+        pool = metallb("IPAddressPool", "own", {"addresses": [f"172.17.{number}.8/29"]})
+        wait_for("the pool", lambda pool=pool: not apply(cluster, pool, check=False).code)
+        peer = metallb("BGPPeer", "old", {"myASN": 1, "peerASN": 2, "peerAddress": "10.9.9.9"})
+        wait_for("the peer", lambda peer=peer: not apply(cluster, peer, check=False).code)
+    apply(cluster, metallb("L2Advertisement", "own", {}))
+    until_served_to_client(cluster, here, "172.17.6.")
 
-        cluster.kubectl("delete", "crd/ipaddresspools.metallb.io", "namespace/metallb-system")
-        until_served_to_client(cluster, here, "172.17.7.")
-        wait_for("the restored kind", lambda: not apply(cluster, pool, check=False).code)
-        apply(cluster, metallb("L2Advertisement", "own", {}))
-        until_served_to_client(cluster, here, "172.17.6.")
+    cluster.kubectl("delete", "crd/ipaddresspools.metallb.io", "namespace/metallb-system")
+    until_served_to_client(cluster, here, "172.17.7.")
+    wait_for("the restored kind", lambda: not apply(cluster, pool, check=False).code)
+    apply(cluster, metallb("L2Advertisement", "own", {}))
+    until_served_to_client(cluster, here, "172.17.6.")
+    cluster.kubectl("delete", "validatingwebhookconfiguration/metallb-webhook-configuration")
+    cluster.kubectl("delete", "-n", "metallb-system", "l2advertisement/own", "ipaddresspool/own")
+    cluster.kubectl(*here, "delete", "service/web")
 
+
+@pytest.mark.thorough(
+    repeats="tests/e2e/cli/test_kind_parity.py::test_metrics_need_the_api_service_of_metrics_server"
+)
+def test_metrics_need_an_installation_of_metrics_server_without_the_add_on() -> None:
+    with running("flat", nodes=1, addons={"metrics": False}) as cluster:
+        new_namespace(cluster, "flat")
         assert "Metrics API not available" in cluster.kubectl("top", "nodes", check=False).err
         spec = {
             "group": "metrics.k8s.io",
@@ -397,12 +392,21 @@ def test_layer_2_with_installations_of_metallb_and_metrics_server() -> None:
         for _ in range(2):
             registration = resource("apiregistration.k8s.io/v1", "APIService", METRICS, spec)
             apply(cluster, registration, "--server-side")
-            wait_for("top", lambda: "node-1" in cluster.kubectl("top", "nodes", check=False).out)
+            wait_for("top", lambda: "node-0" in cluster.kubectl("top", "nodes", check=False).out)
         cluster.kubectl("delete", "apiservice", METRICS)
         cluster.kubectl("delete", "namespace", "flat", "--timeout=60s")
         assert METRICS not in cluster.kubectl("get", "apiservices").out
 
 
+@pytest.mark.thorough(repeats="test_a_client_reaches_a_users_pool_with_an_installation_of_metallb")
+def test_calico_announces_a_load_balancer_to_the_racks() -> None:
+    network = {"type": "calico"}
+    with running("calico", nodes=2, racks=2, clients=1, rbac=True, network=network) as cluster:
+        until_served_to_client(cluster, start_web(cluster, "balanced"), "198.51.100.")
+        assert cluster.podwire("diagnose").code == 0
+
+
+@pytest.mark.thorough(repeats="test_a_client_reaches_a_users_pool_with_an_installation_of_metallb")
 def test_the_speaker_announces_a_users_pool_by_bgp() -> None:
     with running("bgp", nodes=2, racks=1, clients=1, rbac=True) as cluster:
         here = start_web(cluster, "routed")
@@ -412,6 +416,10 @@ def test_the_speaker_announces_a_users_pool_by_bgp() -> None:
         until_served_to_client(cluster, here, "192.0.2.")
 
 
+@pytest.mark.thorough(
+    repeats="tests/upstream/test_shared_cluster.py::"
+    "test_the_api_and_calicoctl_share_calicos_objects"
+)
 def test_another_packages_network_has_its_kinds_and_admission(tmp_path: Path) -> None:
     entry_points = {"podwire.networks": {"lanes": "tests.upstream.network_with_kinds:WithKinds"}}
     path = (ROOT, ROOT / "examples/own-network", write_metadata(tmp_path, "lanes", entry_points))

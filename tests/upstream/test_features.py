@@ -1,4 +1,4 @@
-"""Podwire's networks, add-ons and faults under the real control plane; each starts a cluster."""
+"""Podwire's networks, add-ons and faults under the real control plane."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from podwire.emulator.host.watched_process import has_ended
 from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import Podwire, wait_for
 from tests.support.upstream import server_directory
-from tests.upstream.scene import SHOP, new_namespace, open_shop, until_delivered
+from tests.upstream.scene import SHOP, check_cut, new_namespace, open_shop, until_delivered
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = pytest.mark.e2e
 
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
@@ -40,6 +40,10 @@ PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
     ],
     ids=lambda settings: "-".join(map(str, settings.values())),
 )
+@pytest.mark.thorough(
+    repeats="tests/upstream/test_shared_cluster.py::"
+    "test_an_application_is_served_through_each_add_on"
+)
 async def test_an_application_is_served_and_a_cut_is_found(settings: dict[str, Any]) -> None:
     async with Cluster(nodes=2, kubernetes=server_directory(), **settings) as cluster:
         namespace = await new_namespace(cluster, "shop")
@@ -47,14 +51,12 @@ async def test_an_application_is_served_and_a_cut_is_found(settings: dict[str, A
         for target in ("http://web", "ingress/web", "httproute/web"):
             await until_delivered(cluster, target, namespace)
         assert await cluster.diagnose() == []
-        service = await cluster.get("service/web", namespace=namespace)
-        async with cluster.cut("node-0", "node-1"):
-            target = service["spec"]["clusterIP"]
-            target = f"[{target}]:80" if ":" in target else f"{target}:80"
-            assert not (await cluster.trace("client", target, namespace=namespace)).delivered
-            assert await cluster.diagnose()
+        await check_cut(cluster, namespace)
 
 
+@pytest.mark.thorough(
+    repeats="tests/sim/cluster/test_virtual_cluster.py::test_short_timings_speed_up_eviction"
+)
 async def test_the_pods_of_a_dead_node_are_replaced_within_the_clusters_timings() -> None:
     timings = {"notReadyAfter": "4s", "evictAfter": "1s"}
     async with Cluster(nodes=2, timings=timings, kubernetes=server_directory()) as cluster:
@@ -89,7 +91,9 @@ def programs_of(podwire: Podwire) -> dict[str, int]:
     """The process IDs of the control plane's programs, by name."""
     pid = podwire.status()["controlplane"]["pid"]
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return {Path(f"/proc/{child}/exe").resolve().name: int(child) for child in children}
+    programs = {Path(f"/proc/{child}/exe").resolve().name: int(child) for child in children}
+    assert sorted(programs) == sorted(PROGRAMS)
+    return programs
 
 
 def run_web(podwire: Podwire, name: str) -> None:
@@ -97,6 +101,9 @@ def run_web(podwire: Podwire, name: str) -> None:
     podwire.kubectl("rollout", "status", f"deployment/{name}", "--timeout=60s")
 
 
+@pytest.mark.thorough(
+    repeats="tests/released/test_up_on_homes.py::test_up_resumes_a_stored_cluster"
+)
 def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire: Podwire) -> None:
     start(podwire, "--nodes", "2")
     podwire.kubectl("apply", "-f", "-", stdin=SHOP)
@@ -106,7 +113,6 @@ def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire
     can_list = ("auth", "can-i", "list", "secrets", "--as", "system:serviceaccount:default:default")
     assert podwire.kubectl(*can_list).out == "yes\n"
     programs = programs_of(podwire)
-    assert sorted(programs) == sorted(PROGRAMS)
 
     podwire.podwire("stop")
     assert all(map(has_ended, programs.values()))
@@ -127,44 +133,38 @@ def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire
     run_web(podwire, "restricted")
 
 
-def test_a_cluster_resumes_although_a_webhook_for_all_roles_is_down(podwire: Podwire) -> None:
-    start(podwire, "--nodes", "1")
-    podwire.kubectl("apply", "-f", "-", stdin=_ABSENT_WEBHOOK)
-    creating = ("create", "clusterrole", "x", "--verb=get", "--resource=pods", "--dry-run=server")
-    wait_for("the webhook is called", lambda: podwire.kubectl(*creating, check=False).code)
-    podwire.podwire("stop")
-    podwire.podwire("start")
-    run_web(podwire, "web")
-    assert "cannot create" not in podwire.podwire("logs", "controlplane").out
+@pytest.mark.thorough("poweroff", "crash")
+@pytest.mark.parametrize("fault", ["hang", "poweroff", "crash"])
+def test_a_fault_reaches_all_programs(cluster: Podwire, fault: str) -> None:
+    programs = programs_of(cluster).values()
+    cluster.podwire(fault, "controlplane")
+    try:
+        wait_for(fault, lambda: all(map(freezer.is_stopped, programs)))
+        assert cluster.kubectl("get", "nodes", "--request-timeout=1s", check=False).code == 1
+    finally:
+        cluster.podwire("heal")
+    run_web(cluster, f"after-{fault}")
 
 
-def test_faults_reach_all_programs_and_none_outlives_the_supervisor(podwire: Podwire) -> None:
-    start(podwire, "--nodes", "1")
-    for fault in ("hang", "poweroff", "crash"):
-        programs = programs_of(podwire).values()
-        podwire.podwire(fault, "controlplane")
-        wait_for(fault, lambda programs=programs: all(map(freezer.is_stopped, programs)))
-        assert podwire.kubectl("get", "nodes", "--request-timeout=1s", check=False).code == 1
-        podwire.podwire("heal")
-        run_web(podwire, f"after-{fault}")
+def test_the_programs_recover_from_a_crash_of_etcd(cluster: Podwire) -> None:
+    cluster.podwire("crash", "etcd")
+    cluster.podwire("heal")
+    wait_for("etcd", lambda: not cluster.kubectl("get", "nodes", check=False).code)
+    run_web(cluster, "after-etcd")
 
-    podwire.podwire("crash", "etcd")
-    podwire.podwire("heal")
-    wait_for("etcd", lambda: not podwire.kubectl("get", "nodes", check=False).code)
-    run_web(podwire, "after-etcd")
 
-    before = programs_of(podwire)
+def test_a_killed_program_restarts_alone(cluster: Podwire) -> None:
+    before = programs_of(cluster)
     os.kill(before["kube-scheduler"], signal.SIGKILL)
-    run_web(podwire, "after-scheduler")
-    after = programs_of(podwire)
+    run_web(cluster, "after-scheduler")
+    after = programs_of(cluster)
     assert [name for name in PROGRAMS if after[name] != before[name]] == ["kube-scheduler"]
-    assert "kube-scheduler exited" in podwire.podwire("logs", "controlplane").out
-
-    podwire.podwire("hang", "controlplane")
-    os.kill(podwire.status()["supervisor"]["pid"], signal.SIGKILL)
-    wait_for("no program is left", lambda: all(map(has_ended, after.values())))
+    assert "kube-scheduler exited" in cluster.podwire("logs", "controlplane").out
 
 
+@pytest.mark.thorough(
+    repeats="tests/upstream/test_egress.py::test_a_node_joins_with_a_trusted_kubelet_and_leaves"
+)
 def test_nodes_join_and_leave_with_labels_that_a_kubelet_may_not_set(
     podwire: Podwire, tmp_path: Path
 ) -> None:
@@ -185,6 +185,9 @@ def test_nodes_join_and_leave_with_labels_that_a_kubelet_may_not_set(
     assert [node["metadata"]["name"] for node in podwire.get("nodes")["items"]] == ["second"]
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/etcd/test_real_etcd.py::test_a_cluster_runs_on_a_real_etcd"
+)
 def test_an_external_etcd_has_the_objects(podwire: Podwire, tmp_path: Path) -> None:
     etcd = RealEtcd(os.environ["PODWIRE_TEST_ETCD"], tmp_path)
     etcd.start()
@@ -198,33 +201,19 @@ def test_an_external_etcd_has_the_objects(podwire: Podwire, tmp_path: Path) -> N
         etcd.kill()
 
 
-async def test_a_released_host_path_volume_leaves_the_hosts_directory_alone() -> None:
+async def test_a_released_host_path_volume_leaves_the_hosts_directory_alone(
+    shared: Cluster,
+) -> None:
     # Upstream's binder deletes such a path only below /tmp.
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
-        async with Cluster(nodes=1, kubernetes=server_directory()) as cluster:
-            await cluster.apply(_STATIC_VOLUME.replace("PATH", directory))
-            await cluster.wait("pod/reader")
-            await cluster.delete("pod/reader")
-            await cluster.delete("pvc/mine")
-            await cluster.wait("pv/mine", "delete")
+        await shared.apply(_STATIC_VOLUME.replace("PATH", directory))
+        await shared.wait("pod/reader")
+        await shared.delete("pod/reader")
+        await shared.delete("pvc/mine")
+        await shared.wait("pv/mine", "delete")
         assert await asyncio.to_thread(os.path.isdir, directory)
 
 
-_ABSENT_WEBHOOK = """\
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingWebhookConfiguration
-metadata: {name: absent}
-webhooks:
-- name: absent.example.com
-  admissionReviewVersions: [v1]
-  sideEffects: None
-  clientConfig: {service: {namespace: default, name: absent}}
-  rules:
-  - apiGroups: [rbac.authorization.k8s.io, apiextensions.k8s.io, apiregistration.k8s.io]
-    apiVersions: ["*"]
-    operations: ["*"]
-    resources: ["*"]
-"""
 _STATIC_VOLUME = """\
 apiVersion: v1
 kind: PersistentVolume

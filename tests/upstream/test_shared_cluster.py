@@ -1,37 +1,25 @@
-"""One cluster with the real control plane, Calico and RBAC, for all tests that CI runs.
-
-Its start takes ten seconds.  Each test uses a namespace of its own, and leaves no fault behind.
-"""
+"""Add-ons, faults and the Python API on the shared cluster with the real control plane."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+import os
+import signal
 
 import pytest
 
 from podwire import Cluster, PodwireError
+from podwire.emulator.host.watched_process import has_ended
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.shared_cleanup import Snapshot
-from tests.support.upstream import server_directory
-from tests.upstream import extending, pod_access
-from tests.upstream.scene import new_namespace, open_shop, until_delivered
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+from tests.support.harness import Podwire, wait_for
+from tests.upstream.scene import check_cut, new_namespace, open_shop, until_delivered
+from tests.upstream.test_features import programs_of
 
 pytestmark = pytest.mark.e2e
-
-
-@pytest.fixture(scope="module")
-def shared() -> Iterator[Cluster]:
-    cluster = Cluster(nodes=2, network="calico", rbac=True, kubernetes=server_directory()).start()
-    yield cluster
-    cluster.stop()
 
 
 LEFTOVERS = """
@@ -75,23 +63,7 @@ async def test_an_application_is_served_through_each_add_on(shared: Cluster) -> 
     assert (await shared.get("pvc/data-web-0", namespace=namespace))["status"]["phase"] == "Bound"
     # Only upstream's controllers write with service accounts, which the built-in ones do not have.
     await shared.get("serviceaccount/statefulset-controller", namespace="kube-system")
-
-
-async def test_logs_exec_port_forward_and_proxies_reach_a_pod(shared: Cluster) -> None:
-    namespace = await new_namespace(shared, "access")
-    await pod_access.start_pod(shared, namespace)
-    await pod_access.check_python_api(shared, namespace)
-    # The API server translates this kubectl's WebSockets to SPDY.
-    kubectl = pod_access.Kubectl(shared, namespace, "websocket")
-    await pod_access.check_exec(kubectl)
-    await pod_access.check_port_forward(kubectl)
-    await pod_access.check_proxies(kubectl, namespace)
-
-
-async def test_faults_and_policies_block_an_operators_webhooks(
-    shared: Cluster, tmp_path: Path
-) -> None:
-    await extending.check_operator(shared, await new_namespace(shared, "operator"), tmp_path)
+    await check_cut(shared, namespace)
 
 
 async def test_without_etcd_a_trace_does_not_wait_for_the_api_server(shared: Cluster) -> None:
@@ -171,3 +143,11 @@ async def test_nodes_have_metrics(shared: Cluster) -> None:
             while len((await client.list(nodes)).items) < len(shared.nodes):
                 await asyncio.sleep(1)
         assert (await client.get(nodes, "", "node-1"))["usage"]["memory"].endswith("Ki")
+
+
+def test_no_program_outlives_the_supervisor(cluster: Podwire) -> None:
+    """This is the last test of the shared cluster."""
+    programs = programs_of(cluster).values()
+    cluster.podwire("hang", "controlplane")
+    os.kill(cluster.status()["supervisor"]["pid"], signal.SIGKILL)
+    wait_for("no program is left", lambda: all(map(has_ended, programs)))

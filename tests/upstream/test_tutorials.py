@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from tests.support.typed_terminal import TypedTerminal
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = pytest.mark.e2e
 
 
 @contextlib.contextmanager
@@ -64,6 +64,10 @@ def guestbook() -> str:
     return yaml.safe_dump_all(objects)
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/docs/test_tutorial_coreos.py::"
+    "test_every_command_prints_what_the_tutorial_shows"
+)
 def test_the_guestbook(home: Path) -> None:
     with (
         running(Podwire(home, "up-coreos"), "--preset=coreos") as cluster,
@@ -122,6 +126,9 @@ def calico(home: Path) -> Iterator[Podwire]:
         yield podwire
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/docs/test_typed_calico_tutorial.py::test_routing_and_services"
+)
 def test_routing_and_services_with_calico(calico: Podwire) -> None:
     with log_in(calico, "kube-0") as shell, log_in(calico, "kube-1") as other:
         shell.type("cd")
@@ -164,6 +171,7 @@ def test_routing_and_services_with_calico(calico: Podwire) -> None:
         until_shown(shell, "kubectl get pods", "No resources found")
 
 
+@pytest.mark.thorough(repeats="tests/e2e/docs/test_typed_calico_tutorial.py::test_dockercoins")
 def test_dockercoins(calico: Podwire) -> None:
     with log_in(calico, "kube-0") as shell:
         shell.type("kubectl create deployment redis --image=redis")
