@@ -188,7 +188,7 @@ class Runner:
     def _verify(self) -> None:
         self._until(self._wrong_status)
         if not self._pods:
-            self._create(workload.service())
+            self._create(workload.web_service())
         self._renew_pods()
         self._until(self._unmet_criteria)
 
@@ -203,7 +203,7 @@ class Runner:
         number, manifests = next(self._numbers), []
         for node in self._model.nodes:
             name = f"pod{number}-on-{node}"
-            manifests.append(workload.pod(name, node))
+            manifests.append(workload.web_pod(name, node))
             self._pods.setdefault(node, []).append(f"Pod/{name}")
         self._create(*manifests)
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from tests.support.builders import pod, service
+
 SERVICE: Final = "web"
 _PORT: Final = 8080
-_LABELS: Final = {"app": SERVICE}
+_METADATA: Final = {"namespace": "default", "labels": {"app": SERVICE}}
 
 
 class Probe(NamedTuple):
@@ -16,21 +18,15 @@ class Probe(NamedTuple):
     accepted: tuple[str, ...]
 
 
-def _manifest(kind: str, name: str, **fields: Any) -> dict[str, Any]:
-    metadata = {"name": name, "namespace": "default", "labels": _LABELS}
-    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
-
-
 def config_map(name: str) -> dict[str, Any]:
-    return _manifest("ConfigMap", name)
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, **_METADATA}}
 
 
-def service() -> dict[str, Any]:
-    ports = [{"port": 80, "targetPort": _PORT}]
-    return _manifest("Service", SERVICE, spec={"selector": _LABELS, "ports": ports})
+def web_service() -> dict[str, Any]:
+    return service(SERVICE, target_port=_PORT, **_METADATA)
 
 
-def pod(name: str, node: str) -> dict[str, Any]:
+def web_pod(name: str, node: str) -> dict[str, Any]:
     """Return a pod that serves its own name, and is never evicted."""
     server = {
         "name": "server",
@@ -38,12 +34,8 @@ def pod(name: str, node: str) -> dict[str, Any]:
         "args": ["netexec", f"--http-port={_PORT}"],
     }
     client = {"name": "client", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
-    spec = {
-        "nodeName": node,
-        "containers": [server, client],
-        "tolerations": [{"operator": "Exists"}],
-    }
-    return _manifest("Pod", name, spec=spec)
+    tolerations = [{"operator": "Exists"}]
+    return pod(name, node, containers=[server, client], tolerations=tolerations, **_METADATA)
 
 
 def probes(pod_addresses: dict[str, str], service_address: str) -> list[Probe]:

@@ -209,6 +209,13 @@ def test_the_map_is_published_on_loopback_even_if_the_other_ports_are_not(clone:
     assert "--published=127.0.0.1:7000" in services["ui"]["command"]
 
 
+def test_a_second_project_publishes_its_map_at_another_address(clone: Path) -> None:
+    second = Project(clone, "second", **SECOND)
+    ui = json.loads(second.compose("config", "--format", "json").out)["services"]["ui"]
+    assert [port["host_ip"] for port in ui["ports"]] == ["127.10.30.1"]
+    assert "--published=127.10.30.1:6480" in ui["command"]
+
+
 @pytest.mark.usefixtures("healed")
 def test_the_map_cuts_probes_and_heals(project: Project) -> None:
     ui = dashboard(project)
@@ -294,8 +301,10 @@ def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -
     assert "node-" not in project.podwire("diagnose", check=False).out
 
 
-@pytest.mark.thorough
-def test_a_second_project_has_its_own_map(project: Project, clone: Path) -> None:
+@pytest.mark.thorough(repeats="test_the_readme_commands_start_flannel_with_the_pure_image")
+def test_the_readme_commands_start_calico_in_a_second_project(
+    project: Project, clone: Path
+) -> None:
     with Project(clone, "calico", PODWIRE_NETWORK="calico", **SECOND).started() as second:
         check_readme_commands(second, "calico")
         first_map, second_map = dashboard(project), dashboard(second)
@@ -317,13 +326,13 @@ def test_a_cluster_outlives_down_but_not_its_volumes(project: Project) -> None:
         assert project.run("docker", *kind, "-q", "--filter", label).out == ""
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_the_readme_commands_start_flannel_with_the_pure_image")
 def test_the_readme_commands_start_weave(clone: Path) -> None:
     with Project(clone, "weave", PODWIRE_NETWORK="weave", **SECOND).started() as started:
         check_readme_commands(started, "weave")
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_the_readme_commands_start_flannel_with_the_pure_image")
 def test_the_readme_commands_start_gossip_which_relays_along_a_line(clone: Path) -> None:
     with Project(clone, "gossip", PODWIRE_NETWORK="gossip", **SECOND).started() as started:
         check_readme_commands(started, "gossip")
@@ -344,7 +353,7 @@ def test_the_readme_commands_start_gossip_which_relays_along_a_line(clone: Path)
         wait_until("packets take two relays", takes_both_relays)
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_the_readme_commands_start_flannel_with_the_pure_image")
 def test_the_readme_commands_start_the_compiled_image(clone: Path, tmp_path: Path) -> None:
     """The build stage has no installed Podwire, and no compiler until it installs one."""
     variables = {"PODWIRE_PACKET_PATH": "compiled", "MYPYC_OPT_LEVEL": "0", **SECOND}

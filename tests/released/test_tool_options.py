@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
+
+from tests.support.builders import SLEEP, pod, service
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,24 +34,15 @@ def scripts() -> Iterator[tuple[str, str]]:
             yield template.split()[0], "\n".join([CHECK, *lines])
 
 
-def pod(name: str, image: str, **more: Any) -> dict[str, Any]:
-    metadata = {"name": name, "labels": {"app": name}}
-    spec = {"containers": [{"name": name, "image": image, **more}]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-
-
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=1)
 async def test_released_options_succeed(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    admin = {"capabilities": {"add": ["NET_ADMIN"]}}
+    admin = {"securityContext": {"capabilities": {"add": ["NET_ADMIN"]}}}
     for name, image in (("netshoot", "nicolaka/netshoot"), ("busybox", "busybox")):
-        await cluster.apply(pod(name, image, command=["sleep", "86400"], securityContext=admin))
-    await cluster.apply(pod("web", "nginx"))
-    spec = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
-    await cluster.apply(
-        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
-    )
+        await cluster.apply(pod(name, image=image, command=SLEEP, container=admin))
+    await cluster.apply(pod("web"))
+    await cluster.apply(service("web"))
     for name in ("netshoot", "busybox", "web"):
         await cluster.wait(f"pod/{name}")
     web = (await cluster.get("service/web"))["spec"]["clusterIP"]
@@ -79,10 +72,10 @@ async def test_released_options_succeed(podwire_cluster: Cluster) -> None:
 async def test_released_options_of_docker_succeed(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     script = "echo old; sleep 100; echo new; sleep 86400"
-    await cluster.apply(pod("talker", "busybox", command=["sh", "-c", script]))
+    await cluster.apply(pod("talker", image="busybox", command=["sh", "-c", script]))
     await cluster.wait("pod/talker")
     script = """
-    id=$(docker ps -q --filter name=k8s_talker_)
+    id=$(docker ps -q --filter name=k8s_main_talker_)
     until docker logs $id | grep -q new; do sleep 1; done
     docker logs --details --since 1m $id && docker version -f '{{.Server.Os}}' &&
     docker exec -u root --privileged $id true && docker ps -s > /dev/null &&

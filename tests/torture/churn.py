@@ -13,7 +13,7 @@ import json
 import os
 import sys
 import time
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -21,32 +21,17 @@ import aiohttp
 from podwire import Cluster
 from podwire.agents.apiserver.config import MAP_PATH
 from podwire.emulator.host.linux.usage import used_by
+from tests.support.builders import pod, service
 
 LIVING_PODS: Final = 6
 POD_INTERVAL_S: Final = 1.5
 REPORT_INTERVAL_S: Final = 300
 
 
-def pod(number: int) -> dict[str, Any]:
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": f"web-{number}", "labels": {"app": "web"}},
-        "spec": {"containers": [{"name": "web", "image": "nginx"}]},
-    }
-
-
 async def replace_pods(cluster: Cluster) -> None:
-    await cluster.apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": {"name": "web"},
-            "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]},
-        }
-    )
+    await cluster.apply(service("web"))
     for number in itertools.count():
-        await cluster.apply(pod(number))
+        await cluster.apply(pod(f"web-{number}", app="web"))
         if number >= LIVING_PODS:
             await cluster.delete(f"pod/web-{number - LIVING_PODS}")
         await asyncio.sleep(POD_INTERVAL_S)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
+from tests.support.builders import service
 from tests.support.harness import Podwire, processes_of
 from tests.torture.breaking import Breaker
 from tests.torture.clients import Asker, Writer
@@ -69,10 +70,6 @@ def deployment(app: str, replicas: int) -> dict[str, Any]:
             "template": {"metadata": {"labels": {"app": app}}, "spec": SPEC},
         }
     }
-
-
-def service(kind: str) -> dict[str, Any]:
-    return {"spec": {"type": kind, "selector": {"app": "web"}, "ports": [{"port": 80}]}}
 
 
 class Storm:
@@ -178,7 +175,7 @@ class Storm:
         """Create the objects that last the whole storm; return the Service's port on each node."""
         await Objects(api, DEPLOYMENTS, deployment("web", 3)).create("web")
         await Objects(api, POLICIES, POLICY).create("other")
-        document = await Objects(api, SERVICES, service("NodePort")).create("web")
+        document = await Objects(api, SERVICES, service(type="NodePort")).create("web")
         port: int = document["spec"]["ports"][0]["nodePort"]
         return port
 
@@ -186,7 +183,7 @@ class Storm:
         stores: dict[str, Store] = {
             "configmap": Objects(api, "/api/v1/namespaces/default/configmaps", {}),
             "pod": Objects(api, "/api/v1/namespaces/default/pods", {"spec": SPEC}),
-            "service": Objects(api, SERVICES, service("ClusterIP")),
+            "service": Objects(api, SERVICES, service()),
             "deployment": Objects(api, DEPLOYMENTS, deployment("other", 2)),
             "key": keys,
         }

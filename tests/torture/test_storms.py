@@ -31,7 +31,8 @@ async def test_acknowledged_writes_survive_random_faults(network: str, seed: int
     assert not problems, "\n".join([f"logs: {storm.logs}", *storm.events, "", *problems])
 
 
-@pytest.mark.thorough
-def test_cycles_of_up_fault_and_down_leave_nothing() -> None:
-    # The first seed that draws every fault and every component.
-    assert cycles.run(seed=30, cycles=10) == []
+@pytest.mark.thorough("10")
+@pytest.mark.parametrize("count", [2, 10])
+def test_cycles_of_up_fault_and_down_leave_nothing(count: int) -> None:
+    # The first seed that draws every fault and every component in ten cycles.
+    assert cycles.run(seed=30, cycles=count) == []
