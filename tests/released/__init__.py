@@ -6,5 +6,7 @@ that wrote it; a later release with the same format adds its commit to the direc
 between machines.
 ``interface-N`` lists what release N of the product offers.
 ``replays-COMMIT`` holds the replay files that a release's search wrote for the examples.
+``sessions-N`` holds sessions that the browser saved, in version N of their format.
+``suites`` runs the releases' own tests.
 ``python -m tests.released.write`` writes the other folders.
 """

@@ -16,10 +16,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.support.harness import COMMAND_TIMEOUT_S, WARM_PODWIRE, Done
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 THIS: Path = Path(__file__).parents[2]
+PRODUCT = ("podwire", "emulator", "agents", "etcd")
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 # A start takes a second, but much longer on a busy machine.
 DEADLINE_S = 60.0
@@ -84,7 +87,17 @@ class Checkout:
 
     def podwire(self, *words: str) -> str:
         """Run a subcommand to completion, and return its output."""
-        return self.run(*self.argv(*words))
+        done = self.attempt(*words)
+        assert done.code == 0, f"podwire {' '.join(words)}: {done.code}\n{done.err}"
+        return done.out
+
+    def attempt(self, *words: str) -> Done:
+        """Run a subcommand that may fail; the working tree's needs no new interpreter."""
+        if self.env["PYTHONPATH"] == str(THIS):
+            return Done([*words], *WARM_PODWIRE.run(words, self.env, None, COMMAND_TIMEOUT_S))
+        argv = self.argv(*words)
+        done = subprocess.run(argv, env=self.env, capture_output=True, text=True, check=False)
+        return Done([*words], done.returncode, done.stdout, done.stderr)
 
     def run(self, *argv: str, stdin: str | None = None) -> str:
         """Run any program; returns stdout, or raises AssertionError with stderr if it fails."""
@@ -114,18 +127,27 @@ def export(commit: str) -> Path:
     folder = CACHE / "podwire-test-peers" / f"podwire-{commit}"
     if folder.is_dir():
         return folder
-    paths = ("pyproject.toml", "podwire", "emulator", "agents", "etcd")
-    try:
-        git = ("git", "-C", str(THIS), "archive", commit, *paths)
-        source = subprocess.run(git, capture_output=True, check=True).stdout
-    except (FileNotFoundError, subprocess.CalledProcessError):
-        pytest.skip(f"needs git, and commit {commit[:8]} in the repository's history")
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
-        with tarfile.open(fileobj=io.BytesIO(source)) as archive:
-            archive.extractall(Path(scratch, "source"), filter="data")
+        try:
+            extract(commit, Path(scratch, "source"), "pyproject.toml", *PRODUCT)
+        except LookupError as error:
+            pytest.skip(str(error))
         Path(scratch, "source").rename(folder)
     return folder
+
+
+def extract(commit: str, folder: Path, *pathspecs: str) -> None:
+    """Write files of a commit into a folder; raise LookupError if Git does not have it."""
+    git = ("git", "-C", str(THIS), "archive", commit, *pathspecs)
+    try:
+        source = subprocess.run(git, capture_output=True, check=True).stdout
+    except (FileNotFoundError, subprocess.CalledProcessError):
+        raise LookupError(
+            f"needs git, and commit {commit[:8]} in the repository's history"
+        ) from None
+    with tarfile.open(fileobj=io.BytesIO(source)) as archive:
+        archive.extractall(folder, filter="data")
 
 
 def wait_until(what: str, condition: Callable[[], object]) -> None:

@@ -17,7 +17,6 @@ from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
 from tests.released.write import NETWORKS, cluster_state
-from tests.support.effort import is_thorough
 from tests.support.terminals import block
 
 if TYPE_CHECKING:
@@ -31,12 +30,20 @@ pytestmark = [
     ),
 ]
 
-ALL_HOMES = [
-    pytest.param(file.parent, id=f"{file.parts[-3]}-{file.parts[-2]}")
-    for file in sorted(Path(__file__).parent.glob("cluster-*/*/home.tar.xz"))
-]
+
+def stored_homes(*in_ci: str) -> list[Any]:
+    """Return a parameter for each home; all but those with these IDs are repetitions."""
+    files = sorted(Path(__file__).parent.glob("cluster-*/*/home.tar.xz"))
+    folders = {f"{file.parts[-3]}-{file.parts[-2]}": file.parent for file in files}
+    assert {*in_ci} <= folders.keys()
+    return [
+        pytest.param(folder, id=name, marks=() if name in in_ci else pytest.mark.thorough)
+        for name, folder in folders.items()
+    ]
+
+
 # The other homes resume only with ``podwire up``, in test_up_on_homes.py.
-HOMES = [each for each in ALL_HOMES if each.values[0].name in NETWORKS]
+HOMES = [each for each in stored_homes("cluster-1-calico") if each.values[0].name in NETWORKS]
 NODES = ("node-0", "node-1")
 BLOCK = block()
 ETCD = f"{BLOCK}.0.51:2379"
@@ -122,8 +129,8 @@ class Reopened:
         return True
 
 
-# CI opens the two oldest; test_up_on_homes.py resumes a home of each release.
-@pytest.fixture(scope="module", params=HOMES if is_thorough() else HOMES[:2])
+# CI opens one of the oldest; test_up_on_homes.py resumes a home of each release.
+@pytest.fixture(scope="module", params=HOMES)
 def home(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Reopened]:

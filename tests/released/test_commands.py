@@ -85,6 +85,7 @@ def test_every_command_has_the_same_exit_status_as_in_the_release(running: Runni
     assert not said, said
 
 
+@pytest.mark.thorough("*-flannel-*", "*-racks-*")
 @pytest.mark.parametrize(
     "words",
     [

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.inner_pytest import run_pytest
 from tests.support.paths import PEERS, ROOT
 
 EXAMPLES = ROOT / "examples/testing/search"
@@ -21,8 +21,9 @@ FAILURES = {
     "redis_client": ("AssertionError", "assert await client.echo(user) == user"),
     "storefront": ("AssertionError", "assert time.monotonic() - start < 1"),
 }
-# The exact run of this file passes, because the other replica now gets the lease.
-IN_CI = "replays-e2a90e0b/leases"
+# The exact run of the first file passes, because the other replica now gets the lease.
+IN_CI = ("replays-e2a90e0b/leases", "replays-fefc9292/payments")
+ONE_FOR_EACH_EXAMPLE = sorted(Path(__file__).parent.glob("replays-9278417b/*.yaml"))
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
 
@@ -47,7 +48,7 @@ def replay(folder: Path, file: Path, *, is_fixed: bool) -> tuple[int, str]:
     return result
 
 
-@pytest.mark.thorough(*(name_of(file) for file in FILES if name_of(file) != IN_CI))
+@pytest.mark.thorough(*(name_of(file) for file in FILES if name_of(file) not in IN_CI))
 @pytest.mark.parametrize("file", FILES, ids=name_of)
 def test_the_bug_still_fails_at_its_original_line(tmp_path: Path, file: Path) -> None:
     code, out = replay(tmp_path, file, is_fixed=False)
@@ -59,8 +60,11 @@ def test_the_bug_still_fails_at_its_original_line(tmp_path: Path, file: Path) ->
     assert (found[1], line.strip()[: len(beginning)]) == (exception, beginning), out
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("file", FILES, ids=name_of)
+@pytest.mark.parametrize("file", ONE_FOR_EACH_EXAMPLE, ids=name_of)
+@pytest.mark.thorough(
+    repeats="tests/e2e/testing/test_replay.py::"
+    "test_a_search_records_a_failure_that_is_recognized_after_edits"
+)
 def test_the_corrected_example_passes_all_nearby_runs(tmp_path: Path, file: Path) -> None:
     code, out = replay(tmp_path, file, is_fixed=True)
     assert code == 0, out

@@ -14,8 +14,10 @@ import pytest
 from podwire.emulator.kube.client.announcements import ANNOUNCEMENT, announced_condition
 from tests.released.checkout import THIS, Checkout, unpack, wait_until
 from tests.released.kube_objects import lacks, objects
-from tests.released.test_cluster_homes import ALL_HOMES, CHANGING, WELCOME
+from tests.released.test_cluster_homes import CHANGING, WELCOME, stored_homes
+from tests.released.write import changes
 from tests.support.harness import Podwire
+from tests.support.upstream import CURRENT, server_directory
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,6 +29,15 @@ pytestmark = [
         reason="kubectl is not installed",
     ),
 ]
+# CI resumes a home of each release, of each pod network and of each format.
+HOMES = stored_homes(
+    "cluster-1-flannel",
+    "cluster-1-db2d9a8f-weave",
+    "cluster-1-e2a90e0b-calico-racks",
+    "cluster-1-9278417b-gateway",
+    "cluster-1-fefc9292-gossip",
+    "cluster-2-real",
+)
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if
 # another cluster has those that they had.
 ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.dev/underlay")
@@ -34,6 +45,8 @@ ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.de
 ADDRESSES += (".flannel.alpha.coreos.com/backend-data", ".flannel.alpha.coreos.com/backend-v6-data")
 # It exists only while a LoadBalancer Service has a ready endpoint, so a reboot replaces it.
 SPEAKERS = "ConfigMap/kube-system/metallb-speakers"
+# The lease of a real API server is named after its host, and deleted when it has expired.
+REPLACED = (SPEAKERS, "Lease.coordination.k8s.io/kube-system/apiserver-")
 POD_SUBNETS = "podwire.dev/pod-subnets"
 CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
 
@@ -74,29 +87,33 @@ def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) 
     )
 
 
-@pytest.mark.thorough(
-    "cluster-1-flannel",
-    "cluster-1-db2d9a8f-calico",
-    "cluster-1-db2d9a8f-flannel",
-    "cluster-1-db2d9a8f-gossip",
-    "cluster-1-e2a90e0b-flannel-dual",
-)
-@pytest.mark.parametrize("folder", ALL_HOMES)
+def check_journal(cluster: Podwire, stored: list[dict[str, Any]]) -> None:
+    """Check that the journal still has the release's entries, and continues after them."""
+    cluster.kubectl("create", "configmap", "upgraded")
+    *kept, new = changes(lambda *argv: cluster.podwire(*argv).out)
+    assert [each for each in lacks(kept, stored) if ".age_s " not in each] == []
+    assert new["summary"] == "ConfigMap upgraded was created"
+
+
+@pytest.mark.parametrize("folder", HOMES)
 def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
     cluster = Podwire(tmp_path / "home", folder.name)
     cluster.dns = True
     cluster.home.mkdir()
     unpack(folder / "home.tar.xz", cluster.home)
-    said = cluster.podwire("up", str(folder / "cluster.yaml"), "--detach", "--with-parent").out
+    options = ["--detach", "--with-parent"]
+    if folder.name == "real":
+        options += ["--kubernetes", str(server_directory(CURRENT))]
+    said = cluster.podwire("up", str(folder / "cluster.yaml"), *options).out
     try:
         assert f"Cluster {cluster.name!r} resumes with all its objects" in said
-        kubeconfig = cluster.podwire("kubeconfig").out.strip()
+        cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
 
         def kubectl(*argv: str) -> str:
-            return cluster.kubectl("--kubeconfig", kubeconfig, *argv).out
+            return cluster.kubectl(*argv).out
 
         before = json.loads((folder / "objects.json").read_text())
-        before.pop(SPEAKERS, None)
+        before = {place: each for place, each in before.items() if not place.startswith(REPLACED)}
         for place in before:
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
@@ -128,8 +145,14 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             check_announcement(cluster, kubectl, url)
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out
-        # From now on, the cluster's options are recorded.
-        cluster.podwire("stop")
-        assert "resumes with all" in cluster.podwire("start").out
+        if (folder / "changes.json").exists():
+            check_journal(cluster, json.loads((folder / "changes.json").read_text()))
+        if folder.name == "real":
+            # Its webhook for roles and definitions has no server.
+            assert "cannot create" not in cluster.podwire("logs", "controlplane").out
+        if folder.parent.name == "cluster-1":
+            # The first release did not record a cluster's options.
+            cluster.podwire("stop")
+            assert "resumes with all" in cluster.podwire("start").out
     finally:
         cluster.podwire("down")

@@ -19,9 +19,9 @@ REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
 # The faults of each replay file, as a report prints them.
 SCHEDULE = """\
 # chaos() block 1
-- {at: 0s, for: 1s, cut: [node-1, node-0]}
+- {at: 0s, for: DURATION, cut: [node-1, node-0]}
 # chaos() block 2
-- {at: 0s, for: 1s, cut: [node-1, node-0]}
+- {at: 0s, for: DURATION, cut: [node-1, node-0]}
 """
 
 pytestmark = pytest.mark.e2e
@@ -44,7 +44,7 @@ def test_the_documented_lesson_can_be_solved(monkeypatch: pytest.MonkeyPatch) ->
     assert "the checks pass after the solution" in reported
 
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_the_documented_lesson_can_be_solved")
 def test_the_documented_lesson_passes_learn_verify(tmp_path: Path) -> None:
     """The command also waits for ten minutes, and tries the general tricks."""
     Checkout(THIS, tmp_path).podwire("learn", "verify", str(DOCUMENTED_LESSON))
@@ -58,8 +58,9 @@ def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: 
     assert read_replay(str(migrated)) == replay
     out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
     assert "assert [True, True] != [True, True]" in out
-    # The scenario looks for the cuts at the instant at which they end, and the releases healed them
-    # late.  So it is a nearby run that fails, with the same faults at another start.
+    # The scenario looks for the cuts at the instant at which they end, and releases before 0.4.0
+    # healed them late.  For their files, a nearby run fails, with the same faults at another start.
     assert "still fails: AssertionError at scenario.py:16" in out
-    assert SCHEDULE in re.sub(r"at: [\d.]+ms,", "at: 0s,", out)
+    (duration,) = {*re.findall(r"for: (\w+)", file.read_text())}
+    assert SCHEDULE.replace("DURATION", duration) in re.sub(r"at: [\d.]+ms,", "at: 0s,", out)
     assert "Replay this run:" in out

@@ -1,18 +1,21 @@
 """Writes the folders of stored data and interfaces, by running a given commit.
 
     python -m tests.released.write etcd CHECKOUT tests/released/etcd-2
-    python -m tests.released.write cluster CHECKOUT tests/released/cluster-2 [NAME ...]
+    python -m tests.released.write cluster CHECKOUT tests/released/cluster-3 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-5
+    python -m tests.released.write interface CHECKOUT tests/released/interface-6
+    python -m tests.released.write replays CHECKOUT tests/released/replays-COMMIT [NAME ...]
+    python -m tests.released.write sessions CHECKOUT tests/released/sessions-2
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
 HTTP, so that it works whatever the modules of the commit are called.  Keys, certificates and tokens
 in the data are those of clusters that lived for this only.
 
-NAME selects among the clusters.  ``machines`` needs root.  For ``interface``, first write
-``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-4``.
+NAME selects among the clusters or the search examples.  ``machines`` needs root, and so does the
+cluster ``real``, which has the real control plane.  For ``interface``, first write
+``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-5``.
 """
 
 from __future__ import annotations
@@ -32,7 +35,8 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tests.released.checkout import Checkout, pack, wait_until
+from podwire.emulator.base.browser_mode import AS_IN_BROWSER
+from tests.released.checkout import CACHE, Checkout, pack, wait_until
 from tests.released.command_line import command_line
 from tests.released.documented_names import documented_names
 from tests.released.etcd_requests import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
@@ -42,6 +46,7 @@ from tests.released.kube_objects import api, objects
 from tests.released.machines import install, join, start_web, until_web_responds
 from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
+from tests.support.upstream import CURRENT, server_directory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -50,7 +55,8 @@ if TYPE_CHECKING:
 
 INPUTS = Path(__file__).parent / "inputs"
 NETWORKS = ("flannel", "calico", "gossip", "weave")
-CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks", "gateway")
+CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks", "gateway", "real")
+EXAMPLES = ("checkout", "election", "leases", "payments", "storefront")
 RACKS = ("--network", "calico", "--racks", "2", "--nodes", "2", "--ip-family", "dual")
 IMAGES = ("shop:1", "registry.example/acme/tool:2")
 SHORTEST_LEASE_S = 600
@@ -58,16 +64,17 @@ SHORTEST_LEASE_S = 600
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("what", choices=tuple(WRITERS))
+    parser.add_argument("what", choices=(*WRITERS, *NAMED_WRITERS))
     parser.add_argument("checkout", type=Path)
     parser.add_argument("folder", type=Path)
-    parser.add_argument("clusters", nargs="*", metavar="NAME")
+    parser.add_argument("names", nargs="*", metavar="NAME")
     args = parser.parse_args()
-    if args.clusters and (args.what != "cluster" or not {*args.clusters} <= {*CLUSTERS}):
-        parser.error(f"only 'cluster' takes names, which are among {', '.join(CLUSTERS)}")
-    selected = [functools.partial(write_cluster, name) for name in args.clusters]
-    args.folder.mkdir(parents=True, exist_ok=args.what == "interface")
-    for write in selected or WRITERS[args.what]:
+    write_named, names = NAMED_WRITERS.get(args.what, (None, ()))
+    if not {*args.names} <= {*names}:
+        parser.error(f"{args.what!r} takes {', '.join(names) or 'no names'}")
+    selected = [functools.partial(write_named, name) for name in args.names or names]
+    args.folder.mkdir(parents=True, exist_ok=args.what in ("interface", *NAMED_WRITERS))
+    for write in selected or [WRITERS[args.what]]:
         with tempfile.TemporaryDirectory(prefix="pw-") as room:
             checkout = Checkout(args.checkout.resolve(), Path(room))
             (args.folder / "commit.txt").write_text(checkout.commit() + "\n")
@@ -132,7 +139,11 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     file = folder / "cluster.yaml"
     shutil.copy(INPUTS / f"{network}-cluster.yaml", file)
     named = ("--name", network)
-    checkout.podwire("up", str(file), *named, "--detach")
+    up = ("up", str(file), *named, "--detach")
+    if network == "real":
+        _start_real_control_plane(checkout, *up)
+    else:
+        checkout.podwire(*up)
     kubeconfig = checkout.podwire("kubeconfig", *named).strip()
 
     def kubectl(*argv: str) -> str:
@@ -149,11 +160,15 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     elif network == "gateway":
         kubectl("apply", "-f", str(INPUTS / "gateway.yaml"))
         kubectl("wait", "-n", "shop", "--for=condition=Programmed", "gateway/door", "--timeout=60s")
+    elif network == "real":
+        kubectl("apply", "-f", str(INPUTS / "absent-webhook.yaml"))
     elif network.endswith("-dual"):
         kubectl("apply", "-f", str(INPUTS / "dual-stack.yaml"))
     for workload in ("deployment/web", "daemonset/cleaner"):
         kubectl("rollout", "status", "-n", "shop", workload, "--timeout=60s")
     kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
+    kubectl("patch", "-n", "shop", "configmap/prices", "-p", '{"data": {"currency": "$"}}')
+    write_json(folder / "changes.json", changes(checkout.podwire, *named), levels=1)
     write_json(folder / "objects.json", objects(kubectl), levels=1)
     status = json.loads(checkout.podwire("status", *named, "-o", "json"))
     roles = (status["supervisor"], status["etcd"], status["controlplane"], *status["nodes"])
@@ -165,6 +180,20 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
         etcd = EtcdReader(address)
         write_json(folder / "etcd.json", cluster_state(etcd, etcd.revisions()[1]))
     shutil.rmtree(home)
+
+
+def _start_real_control_plane(checkout: Checkout, *up: str) -> None:
+    """Start a cluster without this host's name and the programs' own path, which it would store."""
+    renamed = ("unshare", "--uts", "sh", "-c", 'hostname recorder && exec "$@"', "sh")
+    with tempfile.TemporaryDirectory(prefix="kubernetes-") as programs:
+        for program in server_directory(CURRENT).glob("kube-*"):
+            shutil.copy(program, programs)
+        checkout.run(*renamed, *checkout.argv(*up, "--kubernetes", programs))
+
+
+def changes(podwire: Callable[..., str], *options: str) -> list[dict[str, Any]]:
+    """Return the entries of a cluster's journal."""
+    return list(json.loads(podwire("changes", *options, "-o", "json"))["changes"])
 
 
 def write_machines(checkout: Checkout, folder: Path) -> None:
@@ -196,7 +225,10 @@ def _is_range_split(host: Host) -> bool:
 
 def pack_home(checkout: Checkout, home: Path, archive: Path) -> None:
     """Archive a home; raises AssertionError if it has a path or the name of this host."""
-    paths = (checkout.path, Path(sys.prefix), Path(tempfile.gettempdir(), "pw-"))
+    paths = [checkout.path, CACHE, Path(sys.prefix)]
+    # The configuration and the logs of a real control plane name the temporary home itself.
+    if not (home / "real").exists():
+        paths.append(Path(tempfile.gettempdir(), "pw-"))
     pattern = "|".join(re.escape(str(path)) for path in paths)
     name = rf"|(?<![\w+/-]){re.escape(socket.gethostname())}(?![\w+/-])"
     for file in filter(Path.is_file, home.rglob("*")):
@@ -255,10 +287,9 @@ def json_outputs(checkout: Checkout) -> dict[str, list[str]]:
     """Return the fields that subcommands print for a cluster with the options ``RACKS``."""
 
     def fields(command: str) -> list[str]:
-        argv = checkout.argv(*command.split(), "-o", "json")
-        done = subprocess.run(argv, env=checkout.env, capture_output=True, text=True, check=False)
-        assert done.returncode in (0, 1), done.stderr
-        return json_fields(json.loads(done.stdout))
+        done = checkout.attempt(*command.split(), "-o", "json")
+        assert done.code in (0, 1), done.err
+        return json_fields(json.loads(done.out))
 
     found = {command: fields(command) for command in ("status", "trace node-0 node-1")}
     checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=0")
@@ -271,17 +302,36 @@ def reach_outputs(checkout: Checkout, folder: Path) -> dict[str, dict[str, Any]]
     """Run ``reach`` with each line of a folder's ``arguments.txt``; returns codes and fields."""
     found = {}
     for line in (folder / "arguments.txt").read_text().splitlines():
-        argv = checkout.argv("reach", *line.split(), "-o", "json")
-        done = subprocess.run(argv, cwd=folder, env=checkout.env, capture_output=True, check=False)
-        fields = json_fields(json.loads(done.stdout)) if done.stdout else []
-        found[line] = {"exit code": done.returncode, "fields": fields}
+        with contextlib.chdir(folder):
+            done = checkout.attempt("reach", *line.split(), "-o", "json")
+        fields = json_fields(json.loads(done.out)) if done.out else []
+        found[line] = {"exit code": done.code, "fields": fields}
     return found
 
 
 def fail_scenario(checkout: Checkout, folder: Path, *options: str) -> str:
     """Run a copy of a folder's ``scenario.py`` with pytest; it must fail.  Returns the output."""
     shutil.copy(folder / "scenario.py", checkout.room)
-    command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin", "scenario.py"]
+    return _fail_pytest(checkout, "scenario.py", *options)
+
+
+def write_replay(example: str, checkout: Checkout, folder: Path) -> None:
+    """Write the replay file of the search for an example's planted bug."""
+    for file in checkout.path.glob(f"examples/testing/search/*{example}.py"):
+        shutil.copy(file, checkout.room)
+    _fail_pytest(checkout, "--runxfail", "-k", "planted")
+    (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
+    shutil.copy(replay, folder / f"{example}.yaml")
+
+
+def write_sessions(checkout: Checkout, folder: Path) -> None:
+    """Write the files that the browser saves for a lesson and for a playground."""
+    recorder = INPUTS.with_name("record_sessions.py")
+    checkout.run(sys.executable, "-P", "-X", AS_IN_BROWSER, str(recorder), str(folder))
+
+
+def _fail_pytest(checkout: Checkout, *options: str) -> str:
+    command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin"]
     env = {**checkout.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
         [*command, *options], cwd=checkout.room, env=env, capture_output=True, text=True
@@ -300,13 +350,14 @@ def cluster(checkout: Checkout, *flags: str) -> Iterator[str]:
         checkout.podwire("down")
 
 
-WRITERS: dict[str, tuple[Callable[[Checkout, Path], None], ...]] = {
-    "etcd": (write_etcd,),
-    "cluster": tuple(functools.partial(write_cluster, network) for network in CLUSTERS),
-    "machines": (write_machines,),
-    "images": (write_images,),
-    "interface": (write_interface,),
+WRITERS = {
+    "etcd": write_etcd,
+    "machines": write_machines,
+    "images": write_images,
+    "interface": write_interface,
+    "sessions": write_sessions,
 }
+NAMED_WRITERS = {"cluster": (write_cluster, CLUSTERS), "replays": (write_replay, EXAMPLES)}
 
 
 def write_json(path: Path, value: Any, levels: int = 2) -> None:
