@@ -25,6 +25,7 @@ from podwire.emulator.cli.components.last_network import (
     is_resuming,
     last_settings,
     leftover_warning,
+    recording_network,
 )
 from podwire.emulator.cli.components.recorder import wait_for_network
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
@@ -79,7 +80,7 @@ def run(args: argparse.Namespace) -> int:
             write_settings(plan, settings)
         credentials = write_credentials(plan)
         config = controlplane_config(plan, credentials, with_feeds)
-        config = with_dns_spread(config, plan)
+        config = recording_network(with_dns_spread(config, plan), settings)
         if bind:
             apiserver = dataclasses.replace(config.apiserver, listen_host=bind)
             config = dataclasses.replace(config, apiserver=apiserver)
@@ -88,7 +89,7 @@ def run(args: argparse.Namespace) -> int:
             print(renewal_note(credentials.ca_expired_at), flush=True)
 
         async def component(env: RoleEnv, switch: FaultSwitch) -> None:
-            if differing_options(last, settings) and await is_resuming(plan, env.log):
+            if differing_options(last, settings) and await is_resuming(plan, last, env.log):
                 if omitted:
                     env.log.info("resuming with %s, as in the last run", " ".join(omitted))
                     switch.restart(omitted)

@@ -1,11 +1,13 @@
 """Keeps a restarted control plane from changing its cluster's network unnoticed.
 
-The directory has the settings of the last run.  Only etcd shows whether that cluster still exists.
+The directory has the settings of the last run.  Only etcd shows whether that cluster still exists:
+it may be empty, or have another cluster, even at the same address.
 """
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import Command
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     import logging
     from pathlib import Path
 
+    from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.shared_settings import SharedSettings
 
@@ -46,16 +49,26 @@ def change_warning(name: str, last: SharedSettings, settings: SharedSettings) ->
 
 
 def leftover_warning(name: str, last: SharedSettings) -> str:
-    """Return the warning for a new cluster in the directory of one with another pod network."""
+    """Return the warning for a cluster in the directory of one with another pod network."""
     down = Command("podwire down", ("--name", name))
     return (
-        f"etcd has no cluster, but the disks of earlier nodes have the files of {last.network}; if "
-        f"pods stay in ContainerCreating, stop all components, run '{down}', and start them again"
+        "etcd does not have the last run's cluster, but the disks of earlier nodes have the files "
+        f"of {last.network}; if pods stay in ContainerCreating, stop all components, run '{down}', "
+        "and start them again"
     )
 
 
-async def is_resuming(plan: ClusterPlan, log: logging.Logger) -> bool:
-    """Wait for etcd, and return whether it has a cluster."""
+def recording_network(config: ControlPlaneConfig, settings: SharedSettings) -> ControlPlaneConfig:
+    """Return a configuration whose lock in etcd names the network, for the next run."""
+    return replace(config, holder=replace(config.holder, network=_lock_label(settings)))
+
+
+def _lock_label(settings: SharedSettings) -> str:
+    return " ".join(settings.network_options)
+
+
+async def is_resuming(plan: ClusterPlan, last: SharedSettings, log: logging.Logger) -> bool:
+    """Wait for etcd, and return whether it has a cluster with the last run's network."""
     from podwire.emulator.cluster.components.control_plane_lock import RETRY_S, has_cluster
     from podwire.etcd.client import EtcdClient, EtcdError
 
@@ -64,7 +77,7 @@ async def is_resuming(plan: ClusterPlan, log: logging.Logger) -> bool:
     async with EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as client:
         while True:
             try:
-                return await has_cluster(client)
+                return await has_cluster(client, _lock_label(last))
             except EtcdError as error:
                 if not is_reported:
                     log.warning("waiting for etcd: %s", error)

@@ -17,7 +17,7 @@ import json
 import logging
 import secrets
 import socket
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
@@ -62,11 +62,14 @@ class Holder:
     has_left: bool = False
     # The version of a real control plane; "" for the built-in one.
     kubernetes: str = ""
+    # The options for the pod network of a separately started control plane; 0.4.0 stored none.
+    network: str = field(default="", compare=False)
 
     def encode(self) -> bytes:
         fields = asdict(self)
-        if not self.kubernetes:
-            del fields["kubernetes"]
+        for optional in ("kubernetes", "network"):
+            if not fields[optional]:
+                del fields[optional]
         return json.dumps(fields).encode()
 
     @classmethod
@@ -77,7 +80,7 @@ class Holder:
             version = found.get("kubernetes", "")
             if version and not VERSION.fullmatch(version):
                 raise ValueError(version)
-            return cls(found["id"], text, found["has_left"], version)
+            return cls(found["id"], text, found["has_left"], version, found.get("network", ""))
         except (ValueError, KeyError, TypeError):
             return cls("", "an unknown control plane")
 
@@ -99,8 +102,11 @@ def holder_of(plan: ClusterPlan) -> Holder:
     return Holder(" ".join(parts), description, kubernetes=plan.kubernetes_version)
 
 
-async def has_cluster(client: EtcdClient) -> bool:
-    """Return whether a control plane has stored objects in this etcd; raises EtcdError."""
+async def has_cluster(client: EtcdClient, network: str) -> bool:
+    """Return whether etcd has a cluster that last ran with this network; raises EtcdError."""
+    holders = (await client.get(HOLDER)).kvs
+    if not holders or Holder.decode(holders[0].value).network != network:
+        return False
     return bool((await client.get(_FIRST_OBJECT)).kvs)
 
 
