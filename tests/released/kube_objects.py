@@ -60,9 +60,12 @@ def no_longer_offered(
                 yield f"{path}: {field} was {value!r} and is {new.get(field)!r}"
 
 
-def objects(kubectl: Kubectl) -> dict[str, dict[str, Any]]:
+def objects(kubectl: Kubectl, *, is_real: bool = False) -> dict[str, dict[str, Any]]:
     """Every stored object but events, without its status, by kind, namespace and name."""
     names = [name for name in resources(kubectl) if name not in (*_EVENTS, *_COMPUTED)]
+    if is_real:
+        # To list them, the real API server probes fixed ports of the host.
+        names.remove("componentstatuses")
     found = {}
     for item in json.loads(kubectl("get", ",".join(names), "-A", "-o", "json"))["items"]:
         meta = {key: part for key, part in item["metadata"].items() if key not in _NOT_KEPT}

@@ -43,6 +43,10 @@ HOMES = stored_homes(
 ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.dev/underlay")
 # A VXLAN device gets a random MAC address at each boot.
 ADDRESSES += (".flannel.alpha.coreos.com/backend-data", ".flannel.alpha.coreos.com/backend-v6-data")
+# The time of the last change of those addresses.
+ADDRESSES += (".endpoints.kubernetes.io/last-change-trigger-time",)
+# Podwire's extensions of a real API server listen on a free port.
+ADDRESSES += (".clientConfig.url",)
 # It exists only while a LoadBalancer Service has a ready endpoint, so a reboot replaces it.
 SPEAKERS = "ConfigMap/kube-system/metallb-speakers"
 # The lease of a real API server is named after its host, and deleted when it has expired.
@@ -118,8 +122,9 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
         subnets = take_calico_subnets(folder, before)
-        changed = lacks(objects(kubectl), before)
-        assert [each for each in changed if not any(part in each for part in ADDRESSES)] == []
+        changed = lacks(objects(kubectl, is_real=folder.name == "real"), before)
+        lost = [each for each in changed if not any(part in each for part in ADDRESSES)]
+        assert not lost, "\n".join(lost)
         kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
 
         def annotated() -> dict[str, set[str]]:

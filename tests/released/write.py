@@ -169,7 +169,7 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
     kubectl("patch", "-n", "shop", "configmap/prices", "-p", '{"data": {"currency": "$"}}')
     write_json(folder / "changes.json", changes(checkout.podwire, *named), levels=1)
-    write_json(folder / "objects.json", objects(kubectl), levels=1)
+    write_json(folder / "objects.json", objects(kubectl, is_real=network == "real"), levels=1)
     status = json.loads(checkout.podwire("status", *named, "-o", "json"))
     roles = (status["supervisor"], status["etcd"], status["controlplane"], *status["nodes"])
     os.kill(roles[0]["pid"], signal.SIGKILL)
