@@ -52,6 +52,13 @@ async def traced(cluster: Cluster, *, is_open: bool) -> str:
     return str(result)
 
 
+async def denial_of_new_pod(cluster: Cluster) -> str:
+    """Return the cause for a pod that never had access, which names rules instead of a change."""
+    await cluster.apply(pod("new", "node-0"))
+    await cluster.wait("pod/new")
+    return (await cluster.trace("new", "web:80")).cause
+
+
 async def kinds(cluster: Cluster) -> list[str]:
     return [each.kind for each in await cluster.diagnose()]
 
@@ -76,7 +83,8 @@ async def test_a_trace_names_the_tier_the_rule_and_what_it_overrides(
     await guard(cluster, "Pass")
     text = await traced(cluster, is_open=False)
     assert "no rule of default/knp.default.own admits it" in text
-    assert "priority 5) passed it to the next tier in rule 2" in text
+    assert 'changed from "Accept" to "Pass", so' in text
+    assert "priority 5) passed it to the next tier in rule 2" in await denial_of_new_pod(cluster)
 
     await cluster.delete("networkpolicy/own")
     await asyncio.sleep(2)  # of virtual time
@@ -125,7 +133,9 @@ async def test_calicos_own_tiers(podwire_cluster: Cluster) -> None:
     await put(cluster, "Tier", "security", "order: 100")
     text = await traced(cluster, is_open=False)
     assert "no rule of security.udp admits it" in text
-    assert "(tier security, no order) denies it, before NetworkPolicy own" in text
+    assert "Tier security was created, so NetworkPolicy own no longer allows" in text
+    cause = await denial_of_new_pod(cluster)
+    assert "(tier security, no order) denies it, before NetworkPolicy own" in cause
     assert "kubectl create" not in text
     rules = await sh(cluster, "node-1", "iptables-save -t filter")
     assert rules.index("End of tier security. Drop") < rules.index("Start of tier default")

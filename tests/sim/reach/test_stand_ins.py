@@ -147,7 +147,7 @@ def test_changed_peers_of_other_kinds_of_policies_appear_in_the_diff() -> None:
 def test_a_random_edit_that_only_absent_pods_notice_appears_in_the_diff(number: int) -> None:
     for seed in range(number * 100, number * 100 + 100):
         edit = random_edit(seed)
-        if not any(changed_pairs(edit, edit.pods)) and any(changed_pairs(edit, every_pod())):
+        if not any(changed_pairs(edit, edit.pods)) and any(changed_pairs(edit, every_pod(80))):
             break
     else:
         pytest.fail("no edit of this kind was generated")

@@ -152,7 +152,10 @@ def test_a_changed_rule_that_no_probe_reaches_is_reported() -> None:
 
     report = podwire.reach(*before, moved, base=before)
 
-    assert f"{API} -> {DB}: TCP 5432-5433" in map(str, report.uncertain)
+    assert f"{API} -> {DB}: TCP 5433" in map(str, report.uncertain)
+    # The ingress policy closes the former port, whatever Cilium allows.
+    assert report.verdict(API, DB, 5432) == "blocked"
+    assert (API, DB) in {(row.source, row.target) for row in report.closed}
 
 
 def test_in_ambient_mode_the_tunnel_decides() -> None:
