@@ -1,42 +1,53 @@
-"""The syntax tree of an awk program."""
+"""The syntax tree of an awk program.
+
+The nodes are dataclasses, because mypy is very slow with a recursive union of named tuples.
+"""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import NamedTuple
 
 
-class Number(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Number:
     value: float
 
 
-class String(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class String:
     value: str
 
 
-class Regex(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Regex:
     """``/…/``; by itself it is matched with the record."""
 
     pattern: str
 
 
-class Variable(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Variable:
     name: str
 
 
-class Field(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Field:
     """``$…``."""
 
     number: Expression
 
 
-class Element(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Element:
     """``ARRAY[…]``; several subscripts are joined by SUBSEP."""
 
     name: str
     subscripts: tuple[Expression, ...]
 
 
-class Assign(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Assign:
     """``=``, or an operator before it, as in ``+=``."""
 
     operator: str
@@ -44,7 +55,8 @@ class Assign(NamedTuple):
     value: Expression
 
 
-class Step(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Step:
     """``++`` and ``--``, before or after their variable."""
 
     target: Expression
@@ -52,12 +64,14 @@ class Step(NamedTuple):
     is_before: bool
 
 
-class Unary(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Unary:
     operator: str
     operand: Expression
 
 
-class Binary(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Binary:
     """Also ``&&``, ``||``, ``~``, ``!~``, and `` `` for two texts side by side."""
 
     operator: str
@@ -65,7 +79,8 @@ class Binary(NamedTuple):
     right: Expression
 
 
-class Choice(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Choice:
     """``?:``."""
 
     condition: Expression
@@ -73,19 +88,22 @@ class Choice(NamedTuple):
     second: Expression
 
 
-class IsIn(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class IsIn:
     """``(…) in ARRAY``."""
 
     subscripts: tuple[Expression, ...]
     name: str
 
 
-class Call(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Call:
     name: str
     arguments: tuple[Expression, ...]
 
 
-class GetLine(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class GetLine:
     """``getline``; ``mode`` is ``<`` for a file, ``|`` for a command, empty for the input."""
 
     mode: str
@@ -99,7 +117,8 @@ Expression = (
 )  # fmt: skip
 
 
-class Print(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Print:
     """``print`` and ``printf``; ``mode`` is ``>``, ``>>``, ``|`` or empty."""
 
     is_formatted: bool
@@ -108,19 +127,22 @@ class Print(NamedTuple):
     target: Expression | None
 
 
-class Evaluate(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Evaluate:
     """An expression as a statement."""
 
     value: Expression
 
 
-class If(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class If:
     condition: Expression
     body: Statement
     otherwise: Statement | None
 
 
-class Loop(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Loop:
     """``while``, ``for`` and ``do``; with ``is_after``, the condition follows the body."""
 
     condition: Expression | None
@@ -129,7 +151,8 @@ class Loop(NamedTuple):
     is_after: bool
 
 
-class Each(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Each:
     """``for (NAME in ARRAY)``."""
 
     variable: Expression
@@ -137,18 +160,21 @@ class Each(NamedTuple):
     body: Statement
 
 
-class Block(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Block:
     statements: tuple[Statement, ...]
 
 
-class Delete(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Delete:
     """``delete``; without subscripts, of a whole array."""
 
     name: str
     subscripts: tuple[Expression, ...]
 
 
-class Jump(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Jump:
     """``next``, ``nextfile``, ``break``, ``continue``, ``exit`` and ``return``."""
 
     kind: str
