@@ -63,10 +63,6 @@ async def test_the_gossip_scenario_prints_the_events_of_the_daemons(podwire: Pod
     assert podwire.name not in os.listdir(podwire.home)
 
 
-@pytest.mark.thorough(
-    repeats="tests/e2e/packaging/test_installing.py::"
-    "test_without_kubectl_the_demo_works_and_up_and_doctor_agree"
-)
 def test_every_step_of_the_demo_passes(podwire: Podwire) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
     # Weave drops a silent link after a minute.

@@ -28,7 +28,6 @@ STEPS: Final = (
 )
 
 
-@pytest.mark.thorough("flannel", "calico", "weave")
 @pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
 def test_remedies_repair_overlapping_faults(network: str, tmp_path: Path) -> None:
     result = Runner(ProcessDriver(network, tmp_path)).run(STEPS)
