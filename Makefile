@@ -14,7 +14,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: help affected test-released search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
-  rest-concurrent rest-suite rest-background rest-simulations rest-serial \
+  rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
   component-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
@@ -112,6 +112,7 @@ test-all: setup ## Run the gate and the rest, as CI does
 
 SUITE = tests examples
 SIMULATIONS = tests/sim
+UPSTREAM = tests/upstream
 REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(GATE))
 # Only a thorough run repeats the packet tests after minutes of compiling, and the search examples.
 REST_BUILDS = test-compose test-lowest dashboard-types \
@@ -120,11 +121,15 @@ test-rest: setup ## Run the tests that the gate leaves out (needs root and .ci/i
 	@$(SUMMARIZED) $(STEPS) --jobs 1 rest-concurrent rest-serial
 
 rest-concurrent:
-	@$(CONCURRENT_STEPS) rest-suite rest-background
+	@$(CONCURRENT_STEPS) rest-suite rest-upstream rest-background
 
 # Two workers for each CPU, because many of these tests wait for timers.
 rest-suite: setup
-	$(REST_PYTEST) $(call workers,$(CPUS) * 2) --ignore=$(SIMULATIONS) $(SUITE)
+	$(REST_PYTEST) $(call workers,$(CPUS) * 2) --ignore=$(SIMULATIONS) --ignore=$(UPSTREAM) $(SUITE)
+
+# In one process, these files share one real control plane.
+rest-upstream: setup
+	$(REST_PYTEST) $(UPSTREAM)
 
 rest-background:
 	@$(STEPS) --jobs 1 $(call in_shard,$(REST_BUILDS)) rest-simulations

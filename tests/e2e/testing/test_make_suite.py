@@ -28,6 +28,7 @@ REST_FILES: Final = (
     "tests/new_tier/test_c.py",
     "examples/test_d.py",
     "tests/sim/test_e.py",
+    "tests/upstream/test_f.py",
 )
 RECORDS = """
 def record(name):
@@ -89,10 +90,10 @@ def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
     assert code == 0, out
     ran = (tmp_path / "ran").read_text().splitlines()
     assert sorted(ran[:3]) == sorted(f"{name} concurrent" for name in GATE_FILES)
-    assert sorted(ran[3:7]) == sorted(f"{name} concurrent" for name in REST_FILES)
-    assert sorted(ran[7:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
-    assert re.search(r"^rest-serial +\d+ s +\d+ s +7  ok$", out, re.MULTILINE), out
-    assert out.splitlines()[-1] == "14 passed, 0 failed, 0 skipped"
+    assert sorted(ran[3:8]) == sorted(f"{name} concurrent" for name in REST_FILES)
+    assert sorted(ran[8:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
+    assert re.search(r"^rest-serial +\d+ s +\d+ s +8  ok$", out, re.MULTILINE), out
+    assert out.splitlines()[-1] == "16 passed, 0 failed, 0 skipped"
 
 
 def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
