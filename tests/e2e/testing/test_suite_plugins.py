@@ -38,12 +38,20 @@ import hypothesis, pytest
 hypothesis.settings.register_profile("own", max_examples={examples})
 hypothesis.settings.load_profile("own")
 
-@pytest.mark.thorough
+@pytest.mark.thorough(repeats="test_each")
 def test_large(): pass
 
-@pytest.mark.thorough({pattern!r})
+@pytest.mark.thorough("w*")
 @pytest.mark.parametrize("network", ["flannel", "weave"])
 def test_each(network): pass
+"""
+MARKED: Final = """
+import pytest
+thorough, parametrize = pytest.mark.thorough, pytest.mark.parametrize
+
+{mark}
+@parametrize("network", ["flannel", "weave"])
+def test_{number}(network, size): pass
 """
 
 
@@ -75,16 +83,34 @@ def test_the_run_continues_after_cleanup_that_hangs_twice(tmp_path: Path) -> Non
 def test_only_a_thorough_run_has_the_repetitions(
     tmp_path: Path, examples: int, passed: list[str]
 ) -> None:
-    source = REPETITIONS.format(examples=examples, pattern="w*")
+    source = REPETITIONS.format(examples=examples)
     out = run_pytest(tmp_path, source, "tests.support.thorough")
     assert re.findall(r"PASSED test_a.py::test_(\S+)", out) == passed, out
 
 
-@pytest.mark.parametrize(
-    ("pattern", "error"), [("calico", "has no case 'calico'"), ("*", "leaves no case to CI")]
-)
-def test_a_pattern_must_match_some_cases_but_not_all(
-    tmp_path: Path, pattern: str, error: str
-) -> None:
-    source = REPETITIONS.format(examples=25, pattern=pattern)
-    assert error in run_pytest(tmp_path, source, "tests.support.thorough")
+def test_a_mark_without_a_sibling_in_ci_fails_the_collection(tmp_path: Path) -> None:
+    errors = {
+        "@thorough('calico')": "has no case 'calico'",
+        "@thorough('*')": "leaves no case to CI",
+        "@thorough": "leaves no case to CI",
+        "@parametrize('size', [pytest.param(9, marks=thorough)])": "leaves no case to CI",
+        "pytestmark = thorough": "is on its module",
+        "@thorough(repeat='test_a.py::test_each')": "has the unknown argument repeat",
+        "@thorough(repeats='test_each')": "repeats test_each, which does not exist",
+        "@thorough(repeats='gone.py::test_each')": "repeats gone.py::test_each, which does not",
+        "@thorough(repeats='test_a.py::test_large')": "repeats test_a.py::test_large, which CI",
+    }
+    for number, mark in enumerate([*errors, "@thorough(repeats='test_a.py::test_each')"]):
+        (tmp_path / f"test_{number}.py").write_text(MARKED.format(mark=mark, number=number))
+    out = run_pytest(tmp_path, REPETITIONS.format(examples=25), "tests.support.thorough")
+    for number, error in enumerate(errors.values()):
+        assert f"the mark 'thorough' of test_{number} {error}" in out, out
+    assert f"{len(errors)} errors during collection" in out
+
+
+def test_a_unit_test_that_runs_a_process_fails(tmp_path: Path) -> None:
+    (tmp_path / "tests/unit").mkdir(parents=True)
+    source = "import os\ndef test_child(): os.system('true')\ndef test_next(): pass"
+    (tmp_path / "tests/unit/test_b.py").write_text(source)
+    out = run_pytest(tmp_path, "", "tests.suite.one_process")
+    assert re.findall(r"ERROR \S+::(\w+)", out) == ["test_child"], out
