@@ -1,4 +1,12 @@
-"""The cluster's components: control plane, node agents and pod networks."""
+"""The cluster's components: control plane, node agents and pod networks.
+
+- The control plane is ``apiserver``, ``scheduler`` and ``controllers``.
+- ``node`` assembles a machine from ``kubelet``, ``kubeproxy`` and a pod network.  ``cni`` has
+  plugins that connect pods, and ``networkpolicy`` enforces policies for Weave and flannel.
+- The pod networks are ``flannel``, ``calico``, ``gossip`` and ``weave``.  ``networks.py`` lists
+  them, and ``pod_network`` has their base classes.
+- ``bird`` is a BGP speaker with BIRD's semantics, which Calico, ``router`` and ``metallb`` run.
+"""
 
 if __name__ == "agents":  # the folder itself was found, not podwire.agents
     from podwire.old_names import adopt

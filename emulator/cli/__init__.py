@@ -1,1 +1,5 @@
-"""The ``podwire`` command: one module per subcommand; ``main`` parses the command line."""
+"""The ``podwire`` command: one module per subcommand; ``main`` parses the command line.
+
+``overview`` lists the subcommands by task, and ``main`` imports only the one that runs.
+``selection`` chooses the cluster.
+"""

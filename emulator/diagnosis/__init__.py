@@ -32,4 +32,22 @@ Several records describe a cause, and each of them ends as a ``Finding``::
 
 ``ReachFinding`` is not among them: it is an entry of the report of ``podwire reach``, which
 examines manifests and not a running cluster.
+
+Causes come from the evidence.  The list of injected faults is a cause only for faults of pods.
+Otherwise it adds detail, such as a failed link's direction and remedy, and sets the timeouts of
+probes.  The evidence leads to a cause in these ways:
+
+- Each daemon declares the kernel state that it wants, and its sessions (``NodeNetwork.wants``).
+  The node compares that with its kernel and its firewall (``agents/node/control/``), and
+  ``core/explainers/provenance.py`` finds the deviation on a lost packet's path.
+- The journals of changes supply the candidates among the settings.  A daemon repeats its own pure
+  core with those changes undone (``kube/changes/trials.py``), and CoreDNS does the same with its
+  Corefile (``userland/dns/core/review.py``).  ``all_changes`` merges the journals of the API and
+  the machines for ``podwire changes``.
+- Guesses from the cluster file and from installed objects cover what never worked, or is older than
+  the journal.  Further checks in ``core`` find faults that no connection has hit yet.
+- ``tiers`` repeats a failed request while a node watches the server's sockets
+  (``agents/node/core/call_recorder.py``), and probes the calls that it triggers.
+- ``core/history/`` finds what flaps, from the nodes' drop logs, their ``Lapses``
+  (``base/lapses.py``) and the journal.
 """

@@ -13,4 +13,15 @@ with the messages of the pod network's protocol.  ``trace_files`` writes single 
 
 ``app/`` has the JavaScript and the styles of the dashboard's Network page.  It is served as one
 tree with ``agents/apiserver/dashboard/app``, so a relative import may name a file of either one.
+
+``core/scene/`` draws a tree of SVG elements, which the page patches into the DOM.  A ``View`` has
+the size of its area: gaps shrink to fit it, and text never does.  A routed cluster is laid out in
+tiers, by distance from the nodes.  For a lesson, ``core/symptoms.py`` removes the causes before
+anything is drawn, and ``app/model/protocol/symptoms.js`` does the same for protocol events.
+
+``protocol`` subscribes to at most 32 nodes and routers.  For each viewer, a node creates a
+``ProtocolReport`` (``agents/pod_network/protocol.py``), which listens to the daemon's messages and
+compares its beliefs after each one.  Without a viewer, neither exists.  The page appends both
+streams to a bounded history (``app/model/history.js``), and draws every view from a position in it,
+so live, paused and saved maps share their code.
 """

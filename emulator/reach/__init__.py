@@ -11,4 +11,18 @@ from a packet.  ``run`` joins these steps:
 4. ``survey`` sends the probes that ``core`` plans, and ``lookups`` tests DNS.  ``findings`` looks
    for faults in their results.  ``answers`` traces the single flows that the user asks about.
 5. ``result`` is what the user gets, with the ``notes`` on the input, and ``output`` formats it.
+
+``podwire up --from`` uses the blueprint too.  The survey walks its probes as ``diagnose`` does, and
+explains failures with the same explainers.  The client machine has a network namespace for each
+outside address.
+
+- ``absent`` adds pods for the rest of the cluster, which run only during a survey.  It evaluates
+  selectors to choose them, never for a verdict.
+- ``api_findings`` has the findings about the API server.  ``named_services`` and ``route_backends``
+  look up whether the Services that settings and routes name (``core/named/``) are reachable.
+- ``doubts`` and ``path_doubts`` have the reasons that turn a finding into a remark, such as an
+  assumed address.
+- ``inputs/effects.py`` reads what an unenforced policy may deny or allow, and ``core/influence.py``
+  decides which results that leaves unknown.  ``policy_changes`` compares such policies, and
+  ``trace_influence`` applies the rule to traces.
 """

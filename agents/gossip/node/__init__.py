@@ -1,1 +1,5 @@
-"""What the gossip network runs on a node; ``assembly.py`` puts it together."""
+"""What the gossip network runs on a node; ``assembly.py`` puts it together.
+
+``initial_members.py`` decides which nodes get a preloaded member table instead of beginning alone.
+``tunnel_watch.py`` reads the tunnels' counters, and sends pings inside the tunnels.
+"""

@@ -28,6 +28,13 @@ The printed path leaves out the copies of a frame (``flooding``) and repetitions
 ``abridging``), and shows the exchange that the cause describes (``explained``).  ``diffs`` shows
 what the command of a remedy changes.
 
-Decisions use fields, and not the wording of Podwire's messages; the only exception is
-``earlier_releases``.  They see one IP version at a time; see ``families``.
+Decisions see one IP version at a time; see ``families``.  They use fields, such as a drop's
+``DropOrigin`` and a rule's ``RuleOwner``.  Text is matched only where upstream defines it, as in
+Events and CoreDNS's log, and in ``earlier_releases``, which derives the fields for older nodes.  A
+LoadBalancer Service has the facts of its condition in an annotation;
+``kube/client/announcements.py`` parses the message only if that is missing or stale, as under an
+earlier release's control plane.
+
+Nodes report only the first relay of a detour; ``routing/detours.py`` joins those into paths for
+findings and the map.
 """

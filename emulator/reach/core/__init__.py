@@ -7,4 +7,7 @@ of Services.  ``table`` merges the results by workload, into the records of ``re
 
 ``flows`` and ``needs`` have the connections that should work: those that the user expects, and
 those that the objects imply.
+
+There is one probe for each distinguishable case of egress, and then of ingress.  ``source_groups``
+finds the sources with equal results, and ``table`` also compares two states.
 """

@@ -12,4 +12,7 @@ After a failure, pure code turns the history into text:
 - ``entries`` orders the messages and the faults causally, and describes what happened to each.
 - ``selection`` folds repetitions, and chooses the entries that fit on a screen.
 - ``text`` formats them, with the times of ``timescale``, which the whole report uses.
+
+The recorder observes sockets (``net/stack/sock/observer.py``) because a capture would bypass the
+flow cache.
 """

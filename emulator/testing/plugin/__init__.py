@@ -6,4 +6,9 @@ and a ``reporter``: once, or many times in ``forks``, for a ``fault_search`` or 
 
 ``search_options`` reads the options of long searches, ``long_searches`` collects their summary, and
 ``spreading`` divides them among the workers of pytest-xdist.
+
+A virtual-time test runs in two steps: start the cluster, then reseed and run.  A search forks at
+the first ``chaos()`` block, or else between these steps.  In real time, each run is a fork with
+separate fixtures and a separate cluster (``real_run``).  A regression check adds the nearby runs of
+``search/core/neighbors.py``, whose faults follow lines of code (``search/core/anchors.py``).
 """

@@ -2,6 +2,9 @@
 
 ``observation`` reads the cluster, ``builder`` composes the sections, and the other modules compute
 their contents without I/O.
+
+A report merges the diagnosis with each node's bounded log of drops and the ``Journal`` of faults,
+which reads the cluster's state when an exception ends a block.
 """
 
 from podwire.emulator.testing.report.builder import (

@@ -10,4 +10,8 @@ three programs as its children, and supplies what kubeadm and a distribution's a
   ``restoration.py`` restores the definitions among them.
 - ``extensions.py`` sets up the admission webhook and the aggregated APIs.
 - The servers that the API server calls back are in ``agents/apiserver/upstream``.
+
+The process also runs the ``ADD_ON_CONTROLLERS`` of ``agents/controllers/table.py``, over HTTP: DNS,
+load balancers, Ingress, the Gateway, volumes and warnings.  ``host/server_programs.py`` checks the
+user's directory of programs.
 """

@@ -5,4 +5,6 @@
   finally removes its ``process_tree``, its ``shared_memory`` and its files.
 - ``conclusion`` shrinks a failure with ``core/chance``.  ``rates`` measures how often a schedule
   fails, also for a replay file.
+
+The pool repeats a run that failed while it was starved of CPU time.
 """
