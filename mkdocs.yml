@@ -72,7 +72,15 @@ nav:
       - workloads.md
   - Network:
       - networks.md
+      - flannel.md
+      - calico.md
       - gossip.md
+      - gossip-members.md
+      - weave.md
+      - services.md
+      - network-policies.md
+      - system-pods.md
+      - tutorials.md
       - racks.md
       - dns.md
       - ipv6.md

@@ -1,4 +1,4 @@
-"""Runs the commands of the README and of three pages of the manual as a reader types them.
+"""Runs the commands of the README and of several pages of the manual as a reader types them.
 
 tests/support/documented_commands.py describes the conventions that the pages follow.
 """
@@ -27,6 +27,8 @@ README: Final = "README.md"
 GETTING_STARTED: Final = "docs/getting-started.md"
 INCIDENTS: Final = "docs/incidents.md"
 REACH: Final = "docs/reach.md"
+# Of these pages, only the section "An example" is run.
+TOPICS: Final = ("flannel", "calico", "weave", "services", "network-policies")
 # Counters that vary, so that the page cannot show them, but that must not be 0.
 EVIDENCE: Final = {
     INCIDENTS: (
@@ -93,6 +95,30 @@ def shell(home: Path) -> Iterator[Shell]:
         shell.podwire.run(["podwire", "down"])
 
 
+def follow(page: Page, kubectl: str, shell: Shell) -> str:
+    """Type the commands, check their exit codes and output, and return the transcript."""
+    if kubectl == "built-in":
+        shell.functions = BUILTIN_KUBECTL
+    elif shutil.which("kubectl", path=shell.podwire.env["PATH"]) is None:
+        pytest.skip("kubectl is not installed")
+    transcript = ""
+    for step in page.steps:
+        if step.commands[0].startswith("docker compose up"):
+            continue  # tests/compose runs this block
+        output = ""
+        for command in step.commands:
+            if without_comment(command) in NOT_RUN:
+                continue
+            done = shell.type(command)
+            output += done.out
+            transcript += f"$ {command}\n{done.out}"
+            assert done.code == step.exit_code, transcript
+        if step.output is not None:
+            assert matches(step.output, output), f"The page shows:\n{step.output}\nGot:\n{output}"
+    assert not (shell.podwire.home / "podwire").exists(), "the page leaves its cluster behind"
+    return transcript
+
+
 @pytest.mark.thorough("docs/incidents.md-*")
 @pytest.mark.parametrize(
     ("page", "kubectl"),
@@ -105,29 +131,19 @@ def shell(home: Path) -> Iterator[Shell]:
     ],
 )
 def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: Shell) -> None:
-    if kubectl == "built-in":
-        shell.functions = BUILTIN_KUBECTL
-    elif shutil.which("kubectl", path=shell.podwire.env["PATH"]) is None:
-        pytest.skip("kubectl is not installed")
-    transcript = ""
-    for step in read(page).steps:
-        if step.commands[0].startswith("docker compose up"):
-            continue  # tests/compose runs this block
-        output = ""
-        for command in step.commands:
-            if without_comment(command) in NOT_RUN:
-                continue
-            done = shell.type(command)
-            output += done.out
-            transcript += f"$ {command}\n{done.out}"
-            assert done.code == step.exit_code, transcript
-        if step.output is not None:
-            assert matches(step.output, output), f"{page} shows:\n{step.output}\nGot:\n{output}"
+    transcript = follow(read(page), kubectl, shell)
     for pattern in EVIDENCE.get(page, ()):
         assert re.search(pattern, transcript), f"{pattern}\n{transcript}"
     subcommand = {INCIDENTS: "incident", REACH: "reach"}.get(page, "trace")
     assert f"$ podwire {subcommand}" in transcript
-    assert not (shell.podwire.home / "podwire").exists(), "the page leaves its cluster behind"
+
+
+@pytest.mark.parametrize("topic", TOPICS)
+def test_the_example_of_a_topic_prints_what_its_page_shows(topic: str, shell: Shell) -> None:
+    text = (ROOT / f"docs/{topic}.md").read_text()
+    example = parse(text.partition("\n## An example\n")[2].partition("\n## ")[0])
+    assert any(step.output for step in example.steps)
+    follow(example, "stock", shell)
 
 
 @pytest.mark.parametrize("page", [README, REACH])
