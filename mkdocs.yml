@@ -60,49 +60,62 @@ nav:
   - Start:
       - Overview: index.md
       - getting-started.md
-      - concepts.md
-      - troubleshooting.md
-  - Run:
-      - clusters.md
-      - terminals.md
-      - real-control-plane.md
       - containers.md
-      - machines.md
-      - clients.md
-      - workloads.md
-  - Network:
+      - terminals.md
+      - testing.md
+      - troubleshooting.md
+  - How it works:
+      - concepts.md
       - networks.md
       - flannel.md
       - calico.md
       - gossip.md
-      - gossip-members.md
       - weave.md
       - services.md
       - network-policies.md
-      - system-pods.md
-      - tutorials.md
-      - racks.md
       - dns.md
+  - Labs:
+      - tutorials.md
+      - lessons.md
+      - incidents.md
+      - racks.md
+      - load-balancers.md
       - ipv6.md
-  - Break and explain:
+      - compare.md
+      - browser.md
+  - Run a cluster:
+      - clusters.md
+      - workloads.md
+      - real-programs.md
+      - ingress.md
       - faults.md
       - diagnosis.md
-      - incidents.md
-      - compare.md
-      - lessons.md
-      - browser.md
-      - writing-lessons.md
-  - Test:
-      - reach.md
-      - testing.md
+      - map.md
+      - real-control-plane.md
+      - machines.md
+  - Test your software:
+      - serving.md
       - attached-tests.md
       - virtual-time.md
       - fault-search.md
+      - reach.md
+      - kind.md
   - Reference:
       - cli.md
+      - cluster-file.md
       - python-api.md
       - extension-api.md
-      - cluster-file.md
+      - host.md
+      - status.md
+      - components.md
+      - clients.md
+      - api-server.md
+      - system-pods.md
+      - gossip-members.md
+      - images.md
+      - shells.md
+      - served-code.md
+      - writing-lessons.md
       - features.md
       - fields.md
       - findings.md

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 INTRODUCTION: Final = """\
 This page lists every subcommand and option of `podwire`. `podwire SUBCOMMAND --help` prints the
-same information. For exit codes and environment variables, see [Clusters](clusters.md)."""
+same information. For exit codes and environment variables, see [Podwire on the host](host.md)."""
 USAGE_WIDTH: Final = 90
 
 

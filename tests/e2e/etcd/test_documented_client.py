@@ -20,7 +20,7 @@ pytestmark = pytest.mark.e2e
 def test_the_manuals_program_prints_the_lease_of_each_node(
     cluster: Podwire, tmp_path: Path
 ) -> None:
-    section = (ROOT / "docs/clients.md").read_text().partition("### Python clients of etcd")[2]
+    section = (ROOT / "docs/clients.md").read_text().partition("## Python clients of etcd")[2]
     program, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
     (tmp_path / "leases.py").write_text(program)
     setup = 'cd "$1"; export PODWIRE_CLUSTER=$2\n'
