@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.serving.files import descriptors
+from podwire.emulator.testing.serving.files import descriptors, references
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -101,6 +101,8 @@ def test_old_descriptors_are_closed_unless_a_module_refers_to_them(
 ) -> None:
     monkeypatch.setattr(descriptors, "_OPEN", {})
     monkeypatch.setattr(descriptors, "MAX_DETACHED", 2)
+    # A constant in any other test module could equal the descriptor, and so keep it open.
+    monkeypatch.setattr(references, "is_users", lambda filename: filename == __file__)
     pod = start("one")
     IN_A_MODULE.append(pod(open, tmp_path / "kept", "w"))
     unused, newest = pod(open, tmp_path / "unused", "w"), pod(open, tmp_path / "newest", "w")
