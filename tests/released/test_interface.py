@@ -62,8 +62,9 @@ def test_every_subcommand_accepts_its_released_arguments(
     assert not refused, "\n".join(refused)
 
 
-def test_every_python_name_is_there(interface: Path, product: Checkout) -> None:
-    names = "".join(file.read_text() for file in sorted(interface.glob("*-names.txt")))
+def test_every_python_name_is_there(product: Checkout) -> None:
+    files = HERE.glob("interface-*/*-names.txt")
+    names = "\n".join(sorted({name for file in files for name in listed(file)}))
     missing = product.run(sys.executable, "-P", str(HERE / "find_names.py"), stdin=names)
     assert not missing, f"no longer there, or not as documented:\n{missing}"
 
