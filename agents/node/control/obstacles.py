@@ -1,4 +1,4 @@
-"""Reads what obstructs a node: its firewall, failed daemons, impaired links and bad settings."""
+"""Reads what obstructs a node: failed daemons, impaired links and bad settings."""
 
 from __future__ import annotations
 
