@@ -73,6 +73,20 @@ def table(rows: Iterable[Row]) -> Iterator[str]:
     yield from map(str, rows)
 
 
+def table_without(peer: str, rows: Iterable[Row]) -> Iterator[str]:
+    """Yield a table that omits one peer, and the column of ratios if there is no other."""
+    kept = [
+        row._replace(peers={name: value for name, value in row.peers.items() if name != peer})
+        for row in rows
+    ]
+    if any(row.peers for row in kept):
+        yield from table(kept)
+        return
+    yield header("Benchmark", "Result")
+    for row in kept:
+        yield line(row.what, amount(row.value, row.unit))
+
+
 def show(rows: Iterable[Row]) -> None:
     """Print a table."""
     print(f"Measured on {machine()}.\n", flush=True)

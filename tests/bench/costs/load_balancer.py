@@ -1,7 +1,7 @@
 """The CPU time of an idle virtual hour with LoadBalancer Services, whose speakers probe each other.
 
-The cluster has one pod, and first runs for a minute.  The speakers of e2a90e0b had no failure
-detector.  ``python -m tests.bench.costs.load_balancer`` also measures more nodes and Services.
+The cluster has one pod, and first runs for a minute.
+``python -m tests.bench.costs.load_balancer`` also measures more nodes and Services.
 """
 
 from __future__ import annotations
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from tests.bench.trees import Tree
 
 PROGRAM: Final = Path(__file__).with_name("_idle_load_balancers.py")
-WITHOUT_PROBES: Final = "e2a90e0b"
 HOUR_S: Final = 3600
 
 
@@ -32,12 +31,11 @@ def idle_s(version: Tree, nodes: int, services: int) -> float:
 
 def rows(working: Tree, base: Tree, sizes: Sequence[tuple[int, int]] = ((3, 1),)) -> Iterator[Row]:
     """Yield a row for each number of nodes and of Services."""
-    with tree(WITHOUT_PROBES) as earlier:
-        for nodes, services in sizes:
-            load_balancers = "a LoadBalancer" if services == 1 else f"{services} LoadBalancers"
-            what = f"CPU time of an idle virtual hour of {nodes} nodes with {load_balancers}"
-            peers = {each.name: idle_s(each, nodes, services) for each in (base, earlier)}
-            yield Row(what, idle_s(working, nodes, services), "s", peers)
+    for nodes, services in sizes:
+        load_balancers = "a LoadBalancer" if services == 1 else f"{services} LoadBalancers"
+        what = f"CPU time of an idle virtual hour of {nodes} nodes with {load_balancers}"
+        peers = {base.name: idle_s(base, nodes, services)}
+        yield Row(what, idle_s(working, nodes, services), "s", peers)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,6 @@ def _summary(page: str) -> str:
         if found["source"]:
             sections.setdefault(found["source"], []).append(f"`{found['name']}`")
     if len(sections) == 1:
-        return f"All tables were measured on {next(iter(sections))}."
+        return f"Unless stated, the tables were measured on {next(iter(sections))}."
     items = [f"- {', '.join(names)}: {source}." for source, names in sections.items()]
     return "\n".join(["The tables are from different runs:", "", *items])

@@ -17,7 +17,7 @@ import pytest
 from tests.bench import costs
 from tests.bench.results import page, starts, traffic, workloads
 from tests.bench.results.setup import TRIAL, Setup, Sizes
-from tests.bench.rows import machine, table
+from tests.bench.rows import machine, table_without
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ MAX_SHARE: Final = 1 / 3
 
 
 def _topic(name: str, setup: Setup) -> Iterator[str]:
-    return table(costs.rows_of(name, setup.working, setup.base))
+    return table_without(setup.base.name, costs.rows_of(name, setup.working, setup.base))
 
 
 def all_sections() -> dict[str, Section]:

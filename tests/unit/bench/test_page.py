@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.bench.results.page import BLOCK, NEW_BLOCKS, SUMMARY, with_table
+from tests.bench.rows import Row, table_without
 from tests.support.paths import ROOT
 
 PAGE = """\
@@ -34,7 +35,7 @@ def test_a_complete_run_has_one_source() -> None:
     page = PAGE
     for name in ("start", "etcd"):
         page = with_table(page, name, "| new |", "a new host")
-    assert "All tables were measured on a new host." in page
+    assert "Unless stated, the tables were measured on a new host." in page
     assert "old" not in page
 
 
@@ -48,6 +49,19 @@ def test_a_new_section_gets_one_block() -> None:
 def test_a_page_without_a_place_for_the_table_is_rejected() -> None:
     with pytest.raises(ValueError, match=r"bench costs\.new"):
         with_table(PAGE.replace(NEW_BLOCKS, ""), "costs.new", "| first |", "a host")
+
+
+def test_a_table_keeps_real_peers_and_omits_the_release() -> None:
+    alone = Row("Start", 2, "s", {"release": 4})
+    compared = Row("Put", 2, "s", {"release": 4, "etcd": 1})
+    assert list(table_without("release", [alone])) == [
+        "| Benchmark | Result |\n|---|---|",
+        "| Start | 2 s |",
+    ]
+    assert list(table_without("release", [alone, compared]))[1:] == [
+        "| Start | 2 s |  |",
+        "| Put | 2 s | 2 × etcd (1 s) |",
+    ]
 
 
 def test_the_real_page_has_well_formed_markers() -> None:
