@@ -125,4 +125,5 @@ nav:
       - repository/CONTRIBUTING.md
       - repository/ARCHITECTURE.md
       - repository/SECURITY.md
+      - upgrading.md
       - repository/CHANGELOG.md

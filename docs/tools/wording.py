@@ -7,6 +7,10 @@ texts, errors, log messages) and the docstrings of the public API.  Comments, in
 and `code spans` are not checked.  In tests/, the names of test functions are checked.  The few
 ``BANNED_TERMS`` are reported anywhere in code and tests, even as part of an identifier.  To keep a
 line that imitates a real program, put ``wording: allow`` in a comment on that line.
+
+The README and the manual describe the current product, so they may name neither a release of
+Podwire nor a commit.  The exceptions are the page on upgrading, code blocks, and "at commit HASH"
+in the introduction of a page of measurements.
 """
 
 from __future__ import annotations
@@ -61,6 +65,8 @@ TEST_NAME_TERMS: Final = TERMS | {
     "processors?": "CPU",
 }
 ALLOW: Final = "wording: allow"
+UPGRADING: Final = "docs/upgrading.md"
+MEASUREMENTS: Final = ("docs/benchmarks.md", "docs/evaluation.md")
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
 TESTS: Final = "tests/"
@@ -101,6 +107,19 @@ _BANNED_ANYWHERE: Final = re.compile("|".join(BANNED_TERMS))
 _BANNED_WORDS: Final = re.compile(rf"(?<![a-z0-9])(?:{_BANNED})(?![a-z0-9])")
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _CODE_SPAN: Final = re.compile(r"(?<!`)(`{1,2})[^`\n]+\1(?!`)")
+_BLOCK_OR_COMMENT: Final = re.compile(r"^ *```.*?^ *```|<!--.*?-->", re.DOTALL | re.MULTILINE)
+_MEASURED_AT: Final = re.compile(r"at commit \w+")
+_RELEASE_OR_COMMIT: Final = re.compile(
+    r"""
+    (?<![\w.:/-])                                  # not within an address, a tag or a name
+    (?: 0\.\d+\.0                                  # other programs' versions need ALLOW
+      | (?:[Rr]elease|Podwire)\s+0\.\d+(?:\.\d+)?
+      | (?=\d*[a-f])(?=[a-f]*\d)[\da-f]{8,40}      # a hash has both letters and digits
+    )
+    (?![\w-]|\.\d)
+    """,
+    re.VERBOSE,
+)
 _JS_COMMENT: Final = re.compile(r"/\*.*?\*/|(?:^|(?<=\s))//[^\n]*", re.DOTALL)
 
 
@@ -131,9 +150,22 @@ def check(path: str, text: str) -> list[NonStandardWord]:
     else:
         found = _in_text(path, text)
     words = list(found)
+    if path == "README.md" or (name.match("docs/*.md") and path != UPGRADING):
+        words += _releases_and_commits(path, text)
     if name.suffix in (".py", ".js") and path != OWN_TEST:
         words = _with_banned_words(words, path, text)
     return sorted(each for each in words if ALLOW not in lines[each.line - 1])
+
+
+def _releases_and_commits(path: str, text: str) -> Iterator[NonStandardWord]:
+    text = _blank(_BLOCK_OR_COMMENT, text)
+    if path in MEASUREMENTS:
+        introduction, heading, rest = text.partition("\n## ")
+        text = _blank(_MEASURED_AT, introduction) + heading + rest
+    for match in _RELEASE_OR_COMMIT.finditer(text):
+        line = text.count("\n", 0, match.start()) + 1
+        found = " ".join(match[0].split())
+        yield NonStandardWord(path, line, found, f"{UPGRADING} or the changelog for history")
 
 
 def _with_banned_words(known: list[NonStandardWord], path: str, text: str) -> list[NonStandardWord]:

@@ -136,6 +136,25 @@ def test_the_command_reports_file_line_and_standard_term(
     assert wording.main([str(tmp_path / "missing.md")], tmp_path) == 2
 
 
+def test_releases_and_commits_belong_to_upgrading_and_the_changelog() -> None:
+    text = "As in 0.3.0.\nFaster than `9278417b`\nand release 0.4.1.\n"
+    for path in ("README.md", "docs/a.md", "docs/benchmarks.md"):
+        assert found(path, text) == [(1, "0.3.0"), (2, "9278417b"), (3, "release 0.4.1")]
+    for path in ("docs/upgrading.md", "CHANGELOG.md"):
+        assert found(path, text) == []
+
+
+def test_addresses_numbers_and_code_blocks_are_not_history() -> None:
+    text = "10.2.0.0/16, 0.0.0.0, serf 0.9.4, 1879048192, defaced, web-68d5d89fb8\n```\n0.4.0\n```"
+    assert found("docs/a.md", text) == []
+
+
+def test_only_the_introduction_of_measurements_names_their_commit() -> None:
+    text = "Run at commit 93f66010.\n## A\n<!-- at commit 93f66010 -->\nOr at commit e2a90e0b.\n"
+    assert found("docs/benchmarks.md", text) == [(4, "e2a90e0b")]
+    assert found("docs/a.md", text) == [(1, "93f66010"), (4, "e2a90e0b")]
+
+
 def test_the_listed_paths_exist() -> None:
     for pattern in (*wording.PUBLIC_API, f"{wording.DASHBOARD}**/*.js"):
         assert list(ROOT.glob(pattern)), pattern
