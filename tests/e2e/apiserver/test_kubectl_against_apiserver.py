@@ -146,7 +146,7 @@ async def test_label_annotate_patch_set_edit_replace_and_rollout(world: RunningA
 
 async def test_lists_select_sort_and_shape_output(world: RunningApiServer) -> None:
     for name in ("b", "a"):
-        await world.ok("create", "-f", "-", stdin=pod(name))
+        await world.ok("create", "-f", "-", stdin=json.dumps(pod(name)))
     await world.ok("create", "ns", "other")
     await world.ok("create", "-n", "other", "-f", "-", stdin=json.dumps(pod("z")))
 
