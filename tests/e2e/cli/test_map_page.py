@@ -379,9 +379,8 @@ def traced(cluster: Podwire, *arguments: str) -> Any:
 async def test_a_change_is_an_event_and_a_mark_on_the_timeline(page: Page, cluster: Podwire):
     cluster.kubectl("annotate", "service", "web", f"note={HOSTILE}")
     try:
-        event = "document.querySelector('.happenings [data-level=change]')"
-        await page.until(event)
-        assert HOSTILE in await page.evaluate(f"{event}.textContent")
+        events = "[...document.querySelectorAll('.happenings [data-level=change]')]"
+        await page.until(f"{events}.some(each => each.textContent.includes({json.dumps(HOSTILE)}))")
         await page.until("document.querySelector('.track path.change')")
         assert not await page.evaluate("document.querySelector('.happenings img')")
     finally:
