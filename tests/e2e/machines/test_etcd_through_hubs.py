@@ -58,10 +58,12 @@ def machines() -> Iterator[Machines]:
                 (file := hosts.directory / "cluster.yaml").write_text(CLUSTER_FILE)
                 access = f"--etcd-endpoints=http://{ETCD}", f"--user={ROOT.user}:{ROOT.password}"
                 a.podwire("up", "--detach", "--nodes=1", f"--listen={a.ip}", *access, str(file))
-                before_mb = usage_of([a]).memory_mb["node"]
+                # This starts the resident process, which lowers the PSS by sharing pages.
+                a.node("node-0", "true")
+                before_mb = usage_of([a], "Pss_Anon").memory_mb["node"]
                 add_simulated_nodes(a, SIMULATED)
                 wait_for_routes(a, "node-0", SIMULATED)
-                growth_mb = usage_of([a]).memory_mb["node"] - before_mb
+                growth_mb = usage_of([a], "Pss_Anon").memory_mb["node"] - before_mb
                 b.env["PODWIRE_TOKEN"] = a.podwire("machines", "token").out.strip()
                 b.podwire("machines", "join", a.ip, "--nodes=1", "--detach")
                 yield Machines(a, b, 1000 * growth_mb / SIMULATED)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 # Supervisors and zygotes keep the name of the program; components add their own.
 _ROLE: Final = re.compile(r"podwire (node|etcd|control|gateway|hub)")
 _REPORT: Final = (
-    "cd /proc; grep -s '' [0-9]*/comm [0-9]*/schedstat; grep -s ^Pss: [0-9]*/smaps_rollup"
+    "cd /proc; grep -s '' [0-9]*/comm [0-9]*/schedstat; grep -s ^Pss [0-9]*/smaps_rollup"
 )
 
 
@@ -25,8 +25,11 @@ class Usage(NamedTuple):
     memory_mb: dict[str, float]
 
 
-def usage_of(hosts: Iterable[Host]) -> Usage:
-    """Return the totals of the running processes of each component."""
+def usage_of(hosts: Iterable[Host], memory: str = "Pss") -> Usage:
+    """Return the totals of the running processes of each component.
+
+    With ``memory="Pss_Anon"``, libraries do not count, whose share depends on concurrent tests.
+    """
     cpu_ns, memory_kib = Counter[str](), Counter[str]()
     for host in hosts:
         report = host.run(["sh", "-c", _REPORT], check=False).out
@@ -34,7 +37,7 @@ def usage_of(hosts: Iterable[Host]) -> Usage:
             pid: found[1] if (found := _ROLE.match(name)) else "supervisor"
             for pid, name in re.findall(r"^(\d+)/comm:((?:podwire|python).*)", report, re.MULTILINE)
         }
-        for totals, file in ((cpu_ns, "schedstat:"), (memory_kib, "smaps_rollup:Pss: *")):
+        for totals, file in ((cpu_ns, "schedstat:"), (memory_kib, f"smaps_rollup:{memory}: *")):
             for pid, amount in re.findall(rf"^(\d+)/{file}(\d+)", report, re.MULTILINE):
                 if pid in roles:
                     totals[roles[pid]] += int(amount)
