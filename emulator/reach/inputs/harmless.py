@@ -20,16 +20,29 @@ if TYPE_CHECKING:
     FieldPath = tuple[str, ...]
 
 PATCH_FIELDS: Final = ("patches", "patchesJson6902", "patchesStrategicMerge")
-# The labels and annotations that Kubernetes, a pod network or a mesh may interpret.
-_INTERPRETED: Final = re.compile(
-    r"(?<!app\.)kubernetes\.io/|k8s\.io/|helm\.sh/hook|topology"
-    r"|antrea|calico|cilium|consul|istio|kuma|linkerd|metallb|podwire"
+_PRODUCTS: Final = (
+    r"helm\.sh/hook|topology|antrea|calico|cilium|consul|istio|kuma|linkerd|metallb|podwire"
+)
+# The labels that Kubernetes, a pod network or a mesh may interpret.
+_INTERPRETED_LABEL: Final = re.compile(rf"(?<!app\.)kubernetes\.io/|k8s\.io/|{_PRODUCTS}")
+# Of Kubernetes' annotations, only those of kustomize, accounts and the network matter.
+_INTERPRETED_ANNOTATION: Final = re.compile(
+    r"(config|endpoints?|endpointslice|ingressclass|networking)\.(kubernetes|k8s)\.io/"
+    r"|kubernetes\.io/(ingress\.class|load-balancer-source-ranges|service-account)"
+    rf"|^\$patch$|{_PRODUCTS}"
 )
 _POD: Final = r"spec/(jobTemplate/spec/)?(template/spec/)?"
 _CONTAINER: Final = rf"{_POD}(containers|initContainers)/"
 # The fields that a patch may change, with everything below them.
 _PATCHABLE: Final = re.compile(
     rf"({_CONTAINER}(args|command|env|envFrom|image|imagePullPolicy|resources|volumeMounts)"
+    rf"|{_CONTAINER}((liveness|readiness|startup)Probe|lifecycle|resizePolicy|volumeDevices)"
+    rf"|{_CONTAINER}(stdin|stdinOnce|terminationMessage(Path|Policy)|tty|workingDir)"
+    rf"|{_POD}(activeDeadlineSeconds|enableServiceLinks|preemptionPolicy|priorityClassName)"
+    rf"|{_POD}(readinessGates|resourceClaims|restartPolicy|runtimeClassName|shareProcessNamespace)"
+    r"|spec/(jobTemplate/spec/)?(backoffLimit|podFailurePolicy|ttlSecondsAfterFinished)"
+    r"|spec/(concurrencyPolicy|(failed|successful)JobsHistoryLimit|timeZone)"
+    r"|spec/((progress|starting)DeadlineSeconds|podManagementPolicy|volumeClaimTemplates)"
     rf"|({_CONTAINER}|{_POD})securityContext"
     rf"|{_POD}(imagePullSecrets|terminationGracePeriodSeconds|volumes)"
     r"|spec/(minReadySeconds|revisionHistoryLimit|schedule|strategy|updateStrategy)"
@@ -52,21 +65,26 @@ class Context(NamedTuple):
     counts_replicas: bool
 
 
-def is_harmless(field: str, value: Any, context: Context) -> bool:
-    """Check a field; the ``value`` of one of ``PATCH_FIELDS`` is the list of its parsed patches."""
-    if field == "commonAnnotations":
-        return isinstance(value, dict) and not any(_INTERPRETED.search(str(key)) for key in value)
+def obstacles(field: str, value: Any, context: Context) -> list[str]:
+    """Return the keys in a field that may change a connection; "" stands for the whole field.
+
+    The ``value`` of one of ``PATCH_FIELDS`` is the list of its parsed patches.
+    """
+    if field == "commonAnnotations" and isinstance(value, dict):
+        return [key for key in map(str, value) if _INTERPRETED_ANNOTATION.search(key)]
     if field == "commonLabels":
-        return _are_harmless_labels({"pairs": value, "includeSelectors": True}, context)
+        return _label_obstacles({"pairs": value, "includeSelectors": True}, context)
     if not isinstance(value, list):
-        return False
+        return [""]
     if field == "labels":
-        return all(_are_harmless_labels(entry, context) for entry in value)
+        return [key for entry in value for key in _label_obstacles(entry, context)]
     if field in PATCH_FIELDS:
-        return all(_is_harmless_patch(patch, context) for patch in value)
+        paths = (path for patch in value for path in _changed_paths(patch))
+        return [".".join(path) for path in paths if not _is_patchable(path, context)]
     if field == "configMapGenerator":
-        return "Corefile" not in str(value)
-    return field == "buildMetadata" or (field == "replicas" and not context.counts_replicas)
+        return ["Corefile"] if "Corefile" in str(value) else []
+    is_harmless = field == "buildMetadata" or (field == "replicas" and not context.counts_replicas)
+    return [] if is_harmless else [""]
 
 
 def _leaves(value: Any, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Any]]:
@@ -81,41 +99,40 @@ def _leaves(value: Any, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Any]]
         yield path, value
 
 
-def _is_harmless_patch(patch: Any, context: Context) -> bool:
+def _changed_paths(patch: Any) -> list[FieldPath]:
     if isinstance(patch, list):
-        return all(_is_harmless_operation(operation, context) for operation in patch)
-    changed = (path for path, _ in _leaves(patch) if not _MERGE_KEY.fullmatch("/".join(path)))
-    return all(_is_patchable(path, context) for path in changed)
+        return list(map(_path_of_operation, patch))
+    return [path for path, _ in _leaves(patch) if not _MERGE_KEY.fullmatch("/".join(path))]
 
 
-def _is_harmless_operation(operation: Any, context: Context) -> bool:
-    """Check one operation of a JSON patch."""
+def _path_of_operation(operation: Any) -> FieldPath:
+    """Return what one operation of a JSON patch changes; the empty path is the whole object."""
     if dig(operation, "op") not in ("add", "remove", "replace"):
-        return False
+        return ()
     steps = str(operation.get("path")).split("/")[1:]
-    keys = (step.replace("~1", "/") for step in steps if step != "-" and not step.isdigit())
-    return _is_patchable(tuple(keys), context)
+    return tuple(step.replace("~1", "/") for step in steps if step != "-" and not step.isdigit())
 
 
 def _is_patchable(path: FieldPath, context: Context) -> bool:
     if path == ("spec", "replicas"):
         return not context.counts_replicas
     if path[-3:-1] == ("metadata", "annotations"):
-        return path[-1] != "$patch" and not _INTERPRETED.search(path[-1])
+        return not _INTERPRETED_ANNOTATION.search(path[-1])
     return _PATCHABLE.fullmatch("/".join(path)) is not None
 
 
-def _are_harmless_labels(entry: Any, context: Context) -> bool:
-    """Return whether every selector matches the same pods after the labels are added."""
+def _label_obstacles(entry: Any, context: Context) -> list[str]:
+    """Return the added labels because of which a selector may match other pods."""
     pairs, objects = dig(entry, "pairs"), context.objects
     if not isinstance(pairs, dict) or objects is None or entry.get("fields"):
-        return False
+        return [""]
+    keys = list(map(str, pairs))
+    if entry.get("includeSelectors") and not (
+        context.includes_all and all(_selects_only_within(obj, objects) for obj in objects)
+    ):
+        return keys
     selected = _words_of_selectors(objects)
-    if any(key in selected or _INTERPRETED.search(key) for key in map(str, pairs)):
-        return False
-    if not entry.get("includeSelectors"):
-        return True
-    return context.includes_all and all(_selects_only_within(obj, objects) for obj in objects)
+    return [key for key in keys if key in selected or _INTERPRETED_LABEL.search(key)]
 
 
 def _words_of_selectors(objects: Sequence[Object]) -> set[str]:

@@ -58,7 +58,7 @@ class Tolerance:
         self._counts_replicas = counts_replicas
 
     def changes_of(self, kustomization: Kustomization) -> list[str]:
-        """Return the fields that may change a connection."""
+        """Return the fields that may change a connection, each with the responsible keys."""
         if not kustomization.changes:
             return []
         context = self._context(kustomization)
@@ -66,8 +66,9 @@ class Tolerance:
         for field in kustomization.changes:
             is_patch = field in harmless.PATCH_FIELDS
             value = kustomization.patches(field) if is_patch else kustomization.fields.get(field)
-            if not harmless.is_harmless(field, value, context):
-                remaining.append(field)
+            if keys := harmless.obstacles(field, value, context):
+                named = listed((repr(key) for key in keys if key), MAX_NAMED)
+                remaining.append(f"{field} for {named}" if named else field)
         self.warnings.append(
             f"{kustomization.file} is read without its {listed(kustomization.changes, MAX_NAMED)}, "
             "so findings can differ. Add --build (in Python, build=True) to apply everything."

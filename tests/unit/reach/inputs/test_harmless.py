@@ -6,11 +6,15 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.reach.inputs.harmless import Context, is_harmless
+from podwire.emulator.reach.inputs.harmless import Context, obstacles
 
 WEB = {"app": "web"}
 TEAM = {"team": "a"}
 CONTAINER = "/spec/template/spec/containers/0"
+
+
+def is_harmless(field: str, value: Any, context: Context) -> bool:
+    return not obstacles(field, value, context)
 
 
 def of_kind(kind: str, namespace: str = "", **spec: Any) -> Any:
@@ -39,7 +43,8 @@ CONTEXT = Context([DEPLOYMENT, SERVICE], includes_all=True, counts_replicas=Fals
         ("configMapGenerator", [{"name": "coredns", "files": ["Corefile"]}], False),
         ("configMapGenerator", "text", False),
         ("buildMetadata", ["originAnnotations"], True),
-        ("commonAnnotations", TEAM, True),
+        ("commonAnnotations", TEAM | {"kubernetes.io/change-cause": "v2"}, True),
+        ("commonAnnotations", {"config.kubernetes.io/local-config": "true"}, False),
         ("commonAnnotations", TEAM | {"istio.io/dry-run": "true"}, False),
         ("labels", [{"pairs": {"app.kubernetes.io/part-of": "shop", "name": "a"}}], True),
         ("labels", [{"pairs": TEAM}, {"pairs": {"app": "shop"}}], False),
@@ -57,6 +62,10 @@ def test_fields(field: str, value: Any, expected: bool) -> None:
     ("patch", "expected"),
     [
         (container_patch(env=[{"name": "A", "value": "b"}], resources={}), True),
+        (container_patch(livenessProbe={"httpGet": {"port": 80}}), True),
+        ([{"op": "add", "path": "/spec/template/spec/priorityClassName"}], True),
+        (of_kind("AdminNetworkPolicy", priority=1), False),
+        (container_patch(restartPolicy="Always"), False),
         (container_patch(image="a", ports=[]), False),
         (container_patch(**{"$patch": "delete"}), False),
         (of_kind("NetworkPolicy", podSelector={}), False),
@@ -103,6 +112,14 @@ def test_replicas_matter_only_where_they_are_counted(field: str, entry: Any) -> 
 )
 def test_extended_selectors_must_keep_their_pods(objects: Any, expected: bool) -> None:
     assert is_harmless("commonLabels", TEAM, CONTEXT._replace(objects=objects)) is expected
+
+
+def test_only_the_responsible_keys_are_named() -> None:
+    patch = container_patch(image="a", ports=[])
+    assert obstacles("patches", [patch], CONTEXT) == ["spec.template.spec.containers.ports"]
+    assert obstacles("commonLabels", TEAM | WEB, CONTEXT) == ["app"]
+    key = "service.beta.kubernetes.io/load-balancer-source-ranges"
+    assert obstacles("commonAnnotations", TEAM | {key: ""}, CONTEXT) == [key]
 
 
 def test_a_part_of_the_input_may_get_labels_but_no_selectors() -> None:
