@@ -75,8 +75,6 @@ class Instance:
     # In real time, socket errors may precede the report of the container's exit.  This returns
     # when the instance is dead, or the container is known to run.
     check_container: Callable[[], Coroutine[Any, Any, None]] | None = None
-    # Returns whether ``serve`` still waits for its start, and would raise its error.
-    is_awaited: Callable[[], bool] = field(default=lambda: False, repr=False, kw_only=True)
     # Whether its node is about to crash, which resets connections instead of closing them.
     resets_connections: bool = False
     crash: Crash = field(default_factory=Crash)

@@ -1,4 +1,4 @@
-"""Reads from a running function's bytecode whether it runs only once, or handles an exception.
+"""Reads from a running function's bytecode whether it runs only once.
 
 The source is of no use, because a script on standard input has none.  The results are estimates.
 """
@@ -9,6 +9,7 @@ import dis
 import functools
 import inspect
 import threading
+from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
@@ -21,9 +22,8 @@ _NONLOCAL_STORES: Final = ("STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR")
 _NONLOCAL_LOADS: Final = ("LOAD_GLOBAL", "LOAD_DEREF", "LOAD_ATTR", "LOAD_CONST")
 # A function can change these without an assignment.
 _MUTABLE: Final = (dict, list, set, threading.Event)
-# The context managers that swallow exceptions.
-_SWALLOWING: Final = frozenset({"suppress", "raises"})
-_EXITS: Final = ("exit", "SystemExit")
+# A ``try`` statement that catches one of these tests whether something exists.
+_LOOKUP_ERRORS: Final = ("AttributeError", "IndexError", "KeyError", "LookupError", "NameError")
 
 
 @functools.lru_cache(maxsize=MAX_FUNCTIONS)
@@ -46,23 +46,45 @@ def assigns_items(code: CodeType) -> bool:
     return any(each.opname == "STORE_SUBSCR" for each in _instructions(code))
 
 
-def names_in_conditions(frame: FrameType) -> set[str]:
+def _lookups(frame: FrameType) -> Iterator[dis.Instruction]:
+    """Yield the instructions of the ``try`` blocks for missing values that a frame has left."""
+    instructions = _instructions(frame.f_code)
+    bytecode: Any = dis.Bytecode(frame.f_code)
+    for entry in bytecode.exception_entries:
+        caught = next((each.argval for each in instructions if each.offset > entry.target), None)
+        if entry.end <= frame.f_lasti and caught in _LOOKUP_ERRORS:
+            yield from (each for each in instructions if entry.start <= each.offset < entry.end)
+
+
+def tested_names(frame: FrameType) -> set[str]:
     """Return the attributes, strings and nonlocal variables that a frame has tested so far."""
     earlier = [each for each in _instructions(frame.f_code) if each.offset < frame.f_lasti]
     lines = {_line_of(each) for each in earlier if "_IF_" in each.opname}
+    lines.update(map(_line_of, _lookups(frame)))
     loads = (each for each in earlier if each.opname in _NONLOCAL_LOADS and _line_of(each) in lines)
     return {each.argval for each in loads if isinstance(each.argval, str)}
 
 
-def has_tested_container(frame: FrameType) -> bool:
-    """Return whether a frame has tested a shared container that it also uses elsewhere."""
-    code = frame.f_code
-    for name in names_in_conditions(frame):
-        variables = frame.f_locals if name in code.co_freevars else frame.f_globals
-        lines = {_line_of(each) for each in _instructions(code) if each.argval == name}
-        if issubclass(type(variables.get(name)), _MUTABLE) and len(lines) > 1:
-            return True
-    return False
+def reused_containers(frame: FrameType) -> set[str]:
+    """Return the names of the shared containers that a function uses repeatedly, so may change."""
+    code, uses = frame.f_code, Counter[str]()
+    value: object = None
+    for each in _instructions(code):
+        # Python 3.13 combines two instructions for local variables.
+        name = each.argval[-1] if each.opname.count("FAST") > 1 else each.argval
+        if each.opname == "LOAD_ATTR":
+            value = inspect.getattr_static(value, name, None)
+        elif each.opname == "LOAD_GLOBAL":
+            value = frame.f_globals.get(name)
+        elif each.opname == "LOAD_DEREF" or "LOAD_FAST" in each.opname:
+            value = frame.f_locals.get(name)
+            if name not in code.co_freevars:
+                continue
+        else:
+            value = None
+        if issubclass(type(value), _MUTABLE):
+            uses[name] += 1
+    return {name for name, count in uses.items() if count > 1}
 
 
 def is_memoized(frame: FrameType) -> bool:
@@ -93,35 +115,3 @@ def _is_cache_of(wrapper: Any, code: CodeType) -> bool:
     if inspect.getattr_static(wrapper, "cache_clear", None) is None:
         return False
     return getattr(inspect.unwrap(wrapper), "__code__", None) is code
-
-
-def may_handle_exception(frame: FrameType) -> bool:
-    """Return whether a frame may continue if its current call raises an exception."""
-    code, offset = frame.f_code, frame.f_lasti
-    bytecode: Any = dis.Bytecode(code)
-    entries = bytecode.exception_entries
-    for _ in entries:  # from the innermost handler outwards
-        entry = next((each for each in entries if each.start <= offset < each.end), None)
-        if entry is None:
-            break
-        offset = entry.target
-        if _may_continue(code, [each for each in _instructions(code) if each.offset >= offset]):
-            return True
-    return False
-
-
-def _may_continue(code: CodeType, handler: list[dis.Instruction]) -> bool:
-    """Return False if a handler only cleans up, or always exits or raises."""
-    if handler[0].opname != "PUSH_EXC_INFO":  # the interpreter's own cleanup
-        return False
-    if handler[1].opname == "WITH_EXCEPT_START":
-        return not _SWALLOWING.isdisjoint(code.co_names)
-    by_offset = {each.offset: each.opname for each in handler}
-    for each in handler:
-        if each.opname in ("RAISE_VARARGS", "RERAISE") or each.argval in _EXITS:
-            return False
-        # The only ``except`` clause jumps to RERAISE if it does not match.
-        is_branch = "JUMP" in each.opname and by_offset.get(each.argval) != "RERAISE"
-        if is_branch or each.opname == "POP_EXCEPT":
-            break
-    return True

@@ -42,6 +42,7 @@ def _get(original: Hook, environ: Any, key: object) -> Any:
     elif setting := loaded_settings.inherited(instance, name):
         value = setting.value
     else:
+        loaded_settings.warn_if_missed(instance, name)
         return original(environ, key)
     if value is None:
         raise KeyError(key)

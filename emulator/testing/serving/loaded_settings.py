@@ -3,18 +3,20 @@
 A *loader* is a function that a cache or a flag keeps from running again.  Each real process would
 run it, but pods share that cache or flag, so only the first one does.  Later instances therefore
 inherit what it has set, also in later tests.  Code that runs in each instance is not a loader, and
-its variables stay private.
+its variables stay private, such as one that only the leader sets.  A loader can be overlooked, so a
+replica that misses such a variable gets a warning.
 """
 
 from __future__ import annotations
 
+import inspect
 import os
 import weakref
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.testing.instances.instance import outside_pods
 from podwire.emulator.testing.serving import control_flow, strictness
-from podwire.emulator.testing.serving.callers import is_installed, served_frames
+from podwire.emulator.testing.serving.callers import awaiting_frames, is_installed, served_frames
 from podwire.emulator.testing.serving.network.errors import warn_once
 
 if TYPE_CHECKING:
@@ -40,6 +42,8 @@ class Setting(NamedTuple):
 
 # By variable and workload, the most recent last.
 _SETTINGS: Final[dict[str, dict[str, Setting]]] = {}
+# By variable and workload, the functions and lines that have set it privately, the innermost first.
+_PRIVATE: Final[dict[tuple[str, str], list[tuple[CodeType, int]]]] = {}
 # The loaders that each instance has run itself, for example after the test has cleared their cache.
 _HAS_RUN: Final[weakref.WeakKeyDictionary[Instance, set[CodeType]]] = weakref.WeakKeyDictionary()
 
@@ -50,9 +54,16 @@ def names() -> list[str]:
 
 
 def note_change(instance: Instance, name: str, value: str | None) -> None:
-    """Remember the caller's change of a variable, if a loader makes it."""
-    frames = served_frames()
-    if name in instance.variables or (loader := _find_loader(frames)) is None:
+    """Remember the caller's change of a variable."""
+    if name in instance.variables:
+        return
+    frames = served_frames() + awaiting_frames(instance)
+    if (loader := _find_loader(frames)) is None:
+        _PRIVATE.pop((name, instance.workload), None)
+        if value is not None and frames:
+            _PRIVATE[name, instance.workload] = [(each.f_code, each.f_lineno) for each in frames]
+        if len(_PRIVATE) > MAX_VARIABLES:
+            del _PRIVATE[next(iter(_PRIVATE))]
         return
     _HAS_RUN.setdefault(instance, set()).add(loader.f_code)
     by_workload = _SETTINGS[name] = _SETTINGS.pop(name, {})
@@ -75,6 +86,8 @@ def inherited(instance: Instance, name: str) -> Setting | None:
     if setting.of_test != _value_of_test(name) or setting.loader in _HAS_RUN.get(instance, ()):
         return None
     frames = served_frames()
+    if setting.loader.co_flags & inspect.CO_COROUTINE:
+        frames += awaiting_frames(instance)
     is_foreign = workload != instance.workload
     if _is_repeating(setting, frames) or (is_foreign and _is_setting_default(frames)):
         return None
@@ -86,6 +99,27 @@ def inherited(instance: Instance, name: str) -> Setting | None:
             f"not call it, set {strictness.VARIABLE}=1",
         )
     return setting
+
+
+def warn_if_missed(instance: Instance, name: str) -> None:
+    """Warn if the caller reads an unset variable, and has skipped the code that sets it."""
+    places = _PRIVATE.get((name, instance.workload))
+    if places is None or _value_of_test(name) is not None or strictness.is_strict():
+        return
+    frames = served_frames()
+    lines = {frame.f_code: frame.f_lineno for frame in frames}
+    distances = [line - lines[code] for code, line in reversed(places) if code in lines]
+    # The outermost function in which the two stacks differ decides.
+    is_still_ahead = bool(distances) and next(filter(None, distances), 0) >= 0
+    if is_still_ahead or _is_setting_default(frames):
+        return
+    code, line = next((each for each in places if not is_installed(each[0].co_filename)), places[0])
+    warn_once(
+        instance,
+        f"reads the unset environment variable {name!r}, which another instance has set at "
+        f"{code.co_filename}:{line}. If that code runs only once for each process, call it before "
+        "the serve block",
+    )
 
 
 def _value_of_test(name: str) -> str | None:
@@ -100,11 +134,10 @@ def _find_loader(frames: list[FrameType]) -> FrameType | None:
         if is_installed(code.co_filename):
             # The methods of frameworks test and set attributes for each request.
             flags = control_flow.assigned_names(code, ["STORE_GLOBAL"])
-        elif control_flow.has_tested_container(frame):
-            return frame
         else:
-            flags = assigned = assigned | control_flow.assigned_names(code)
-        if flags & control_flow.names_in_conditions(frame) or control_flow.is_memoized(frame):
+            assigned |= control_flow.assigned_names(code)
+            flags = assigned | control_flow.reused_containers(frame)
+        if (flags and flags & control_flow.tested_names(frame)) or control_flow.is_memoized(frame):
             return frame
     return None
 

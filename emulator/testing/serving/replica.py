@@ -18,6 +18,7 @@ from podwire.emulator.testing.instances.errors import ErrorLog
 from podwire.emulator.testing.instances.instance import Instance, State, outside_pods
 from podwire.emulator.testing.instances.ownership import OlderObjects
 from podwire.emulator.testing.serving import signals
+from podwire.emulator.testing.serving.files import pid_files
 from podwire.emulator.testing.serving.network.native_code import wait_for_background_threads
 from podwire.emulator.testing.serving.network.ports import Port
 from podwire.emulator.testing.serving.network.transports import PodTransport
@@ -76,6 +77,9 @@ class Replica:
         )
         # What existed before the ``serve`` block.
         self.older = OlderObjects()
+        # Whether each lock file is private to a pod of that block; see ``pid_files``.
+        self.lock_privacy: dict[str, bool] = {}
+        self._is_first_container = True
         self._errors = ErrorLog("/".join(key))
         self._runs: deque[Process] = deque()
         self._following: asyncio.Task[None] | None = None
@@ -150,7 +154,7 @@ class Replica:
 
     def _exit(self, run: Process, code: int) -> None:
         """End the container because its program has exited."""
-        if run is self._living():
+        if run is self._living() and not self._retry_with_private_lock(run):
             self._on_exit(run, has_crashed=False)
             text = f"the program of pod/{self._pod} exited with code {code} while it started"
             self._fail_start(PodwireError(text))
@@ -212,19 +216,34 @@ class Replica:
         elif run is not None:
             run.instance.resume()
         elif not self._is_closing and not self._is_exiting:
-            instance = Instance(self._namespace, self._pod, self._network, log=self._log)
-            run = self._outside.copy().run(
-                Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
-            )
-            instance.errors, instance.remains.older = self._errors, self.older
-            instance.is_awaited = self._is_awaited
-            instance.variables, instance.account = self._follower.variables, self._follower.account
-            if not isinstance(self._loop, SimLoop):
-                instance.check_container = functools.partial(self._check_container, run)
-            self._runs.append(run)
-            self._serving = asyncio.create_task(
-                self._serve(run), name="served.serve", context=self._outside.copy()
-            )
+            self._is_first_container = not self._runs
+            self._launch()
+
+    def _launch(self) -> None:
+        instance = Instance(self._namespace, self._pod, self._network, log=self._log)
+        run = self._outside.copy().run(
+            Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
+        )
+        instance.errors, instance.remains.older = self._errors, self.older
+        instance.variables, instance.account = self._follower.variables, self._follower.account
+        if not isinstance(self._loop, SimLoop):
+            instance.check_container = functools.partial(self._check_container, run)
+        pid_files.begin_start(instance, self.lock_privacy, is_first=self._is_first_container)
+        self._runs.append(run)
+        self._serving = self._loop.create_task(
+            self._serve(run), name="served.serve", context=self._outside.copy()
+        )
+
+    def _retry_with_private_lock(self, run: Process) -> bool:
+        """Repeat a start that failed at a pid file, in the same container; else return False."""
+        is_running = run.instance.state is State.RUNNING and not self._is_closing
+        if not (is_running and pid_files.end_start(run.instance, has_failed=True)):
+            return False
+        self._kill(has_crashed=False)
+        if self._is_first_container:  # a real pod would not have had that attempt's errors
+            self._errors = ErrorLog(f"{self._namespace}/{self._pod}")
+        self._launch()
+        return True
 
     def _kill(self, *, has_crashed: bool = True) -> None:
         if run := self._living():
@@ -247,6 +266,9 @@ class Replica:
             try:
                 await self._retrying(functools.partial(self._enter, run, stack))
                 await run.start()
+                if run is not self._runs[-1]:  # its start is being repeated
+                    return
+                pid_files.end_start(run.instance, has_failed=False)
                 if run.protocol is not None:
                     server = await self._listen(run, run.protocol)
                     run.stop_listening = stack.callback(server.close)
@@ -256,7 +278,7 @@ class Replica:
                     raise UsageError("tls= does not apply to a main function: set up TLS in it")
             except Exception as error:
                 error.add_note(f"The program of pod/{self._pod} failed to start.")
-                if not self._fail_start(error):
+                if not (self._retry_with_private_lock(run) or self._fail_start(error)):
                     run.instance.fail(error)
                     self._exit(run, EXIT_FAILED)
                 return

@@ -44,6 +44,7 @@ class Replicas:
         places: dict[tuple[str, str, str], Replica],
     ) -> None:
         self._older = OlderObjects([program])
+        self._lock_privacy: dict[str, bool] = {}
         self._create = create
         self._places = places
         self._by_uid: dict[str, Replica] = {}
@@ -75,7 +76,7 @@ class Replicas:
 
     def _add(self, pod: Object) -> Replica:
         replica = self._by_uid[pod["metadata"]["uid"]] = self._create(pod)
-        replica.older = self._older
+        replica.older, replica.lock_privacy = self._older, self._lock_privacy
         self._places[replica.place] = replica
         return replica
 

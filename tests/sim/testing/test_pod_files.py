@@ -10,10 +10,12 @@ import sqlite3
 import sys
 import time
 from typing import TYPE_CHECKING
+from unittest import mock
 
 import pytest
 
 import podwire
+from podwire.emulator.testing.serving import loaded_settings
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -109,30 +111,56 @@ async def check_process_state(cluster: podwire.Cluster) -> None:
     assert set(found) == {(None, True)}
 
 
-async def check_pid_files(cluster: podwire.Cluster, directory: Path) -> None:
-    started: list[object] = []
-    held: list[str] = []
+async def check_settings_loaded_in_a_thread(cluster: podwire.Cluster) -> None:
+    found: list[str | None] = []
 
     async def program() -> None:
-        only_copy = (directory / "only-copy.lock").open("w")
-        fcntl.lockf(only_copy, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        files = {name: (directory / name).open("w") for name in ("app.pid", "leader.lock")}
-        for name, file in files.items():
-            try:
-                fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                continue
-            held.append(name)
+        if not found:
+            await asyncio.to_thread(os.environ.update, PODWIRE_LOADED="yes")
+        found.append(os.environ.get("PODWIRE_LOADED"))
+        await asyncio.sleep(1000)
+
+    with mock.patch.object(loaded_settings, "_SETTINGS", {}):
+        for _ in range(2):
+            async with cluster.serve(program, name="loader"):
+                pass
+    assert found == ["yes", "yes"]
+
+
+async def check_pid_files(cluster: podwire.Cluster, directory: Path) -> None:
+    started: list[object] = []
+    is_leader: list[bool] = []
+    files = []
+
+    def lock(name: str, flags: int = fcntl.LOCK_NB) -> bool:
+        files.append((directory / name).open("w"))
+        try:
+            fcntl.lockf(files[-1], fcntl.LOCK_EX | flags)
+        except BlockingIOError:
+            return False
+        return True
+
+    async def program() -> None:
+        has_won = lock("scheduler.pid")
+        lock("blocks", flags=0)
+        assert lock("raises")
+        if not lock("exits"):
+            sys.exit(1)
+        if not lock("returns"):
+            return
+        is_leader.append(has_won)
         started.append(podwire.current_pod())
         await asyncio.sleep(1000)
 
     with pytest.warns(UserWarning, match="which another pod has locked too"):  # noqa: PT031
-        async with cluster.serve(program, name="daemon", replicas=2):
-            assert sorted(held) == ["app.pid", "app.pid", "leader.lock"]
+        async with cluster.serve(program, name="daemon", replicas=3):
+            assert is_leader == [True, False, False]
             async with cluster.crash(str(started[1])):
                 pass
             await asyncio.sleep(1)
-            assert started[2:] == [started[1]]
+            assert (started[3:], is_leader[3:]) == ([started[1]], [False])
+    for file in files:
+        file.close()
 
 
 def test_pods_are_like_processes(tmp_path: Path) -> None:
@@ -141,6 +169,7 @@ def test_pods_are_like_processes(tmp_path: Path) -> None:
             await check_blocking_locks(cluster, tmp_path / "lock")
             await check_busy_database(cluster, tmp_path / "db")
             await check_process_state(cluster)
+            await check_settings_loaded_in_a_thread(cluster)
             await check_pid_files(cluster, tmp_path)
 
     podwire.run(main, time="virtual")

@@ -258,11 +258,6 @@ def _wanted(instance: Instance, number: int, request: Request) -> Lock:
     return Lock(instance, *request.range_in(number), is_exclusive=request.kind == fcntl.F_WRLCK)
 
 
-def _is_private(instance: Instance, number: int, held: Lock, *, would_fail: bool) -> bool:
-    holder = cast("Instance", held.owner)
-    return pid_files.is_private(instance, number, holder, would_fail=would_fail)
-
-
 def _set_record(
     original: Hook, instance: Instance, number: int, request: Request, *, blocks: bool
 ) -> None:
@@ -271,15 +266,12 @@ def _set_record(
     if (request.kind, access) in ((fcntl.F_RDLCK, os.O_WRONLY), (fcntl.F_WRLCK, os.O_RDONLY)):
         raise os_error(errno.EBADF)
     absolute = Request.of_range(request.kind, wanted.start, wanted.end).pack()
-    on_loop = is_on_loop()
 
     def attempt() -> None:
         holder = _holder(instance, identity)
         records = _FILES[identity].records
         if request.kind != fcntl.F_UNLCK and (held := records.conflict(wanted)):
-            others = _FILES[identity].others(instance)
-            would_fail = not blocks or (on_loop and any(each.is_on_loop for each in others))
-            if _is_private(instance, number, held, would_fail=would_fail):
+            if pid_files.resolve_conflict(instance, number, cast("Instance", held.owner)):
                 return
             is_deadlock = blocks and _would_deadlock(identity, wanted)
             raise os_error(errno.EDEADLK if is_deadlock else errno.EAGAIN)
@@ -289,6 +281,7 @@ def _set_record(
             records.remove(instance, wanted.start, wanted.end)
         else:
             records.add(wanted)
+            pid_files.note_acquired(instance, number)
 
     if blocks:
         _WAITING[threading.get_ident()] = (identity, wanted)
@@ -318,7 +311,7 @@ def _get_record(original: Hook, instance: Instance, number: int, request: Reques
     with _MUTEX:
         holder = _holder(instance, identity)
         if held := _FILES[identity].records.conflict(wanted):
-            if _is_private(instance, number, held, would_fail=False):
+            if pid_files.resolve_conflict(instance, number, cast("Instance", held.owner)):
                 return request._replace(kind=fcntl.F_UNLCK)
             kind = fcntl.F_WRLCK if held.is_exclusive else fcntl.F_RDLCK
             return Request.of_range(kind, held.start, held.end)._replace(pid=os.getpid())

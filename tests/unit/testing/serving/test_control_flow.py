@@ -1,18 +1,15 @@
-"""Which functions load settings only once, and which handle an exception."""
+"""Which functions load settings only once."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import os
-import sys
 import textwrap
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from podwire.emulator.testing.instances.thread_exit import run_killable
-from podwire.emulator.testing.serving import control_flow, loaded_settings
+from podwire.emulator.testing.serving import loaded_settings
 from podwire.emulator.testing.serving.environment import ENVIRONMENT
 
 if TYPE_CHECKING:
@@ -23,7 +20,7 @@ if TYPE_CHECKING:
     Run = Callable[[str, Callable[[], object]], str | None]
 
 PRELUDE = """
-import functools, os, podwire
+import functools, os, threading, podwire
 done, seen = False, []
 def write():
     os.environ.setdefault("SHOP_DB", podwire.current_pod())
@@ -88,6 +85,34 @@ ONCE = {
             return call
         load = once(write, [])
     """,
+    "metaclass": """
+        class Singleton(type):
+            known = {}
+            def __call__(cls):
+                if cls not in cls.known:
+                    cls.known[cls] = write()
+        class load(metaclass=Singleton): pass
+    """,
+    "container of an object": """
+        class Settings:
+            def __init__(self): self.data = {}
+            def load(self):
+                if not self.data:
+                    self.data.update(a=write())
+        load = Settings().load
+    """,
+    "failed lookup": """
+        def load():
+            try:
+                return seen[0]
+            except IndexError:
+                seen.append(write())
+    """,
+    "event": """
+        loaded = threading.Event()
+        def load():
+            if not loaded.is_set(): write(); loaded.set()
+    """,
 }
 EACH_TIME = {
     "plain": "load = write",
@@ -128,6 +153,7 @@ def run(start: Callable[[str], Pod], monkeypatch: pytest.MonkeyPatch) -> Iterato
         return pod(dict, os.environ).get("SHOP_DB")
 
     monkeypatch.setattr(loaded_settings, "_SETTINGS", {})
+    monkeypatch.setattr(loaded_settings, "_PRIVATE", {})
     with ENVIRONMENT.installed():
         yield run
 
@@ -186,34 +212,15 @@ def test_the_test_overrides_inherited_settings(
     assert run("shop-1", int) == expected
 
 
-@pytest.mark.parametrize("call", ["call()", "await wait()"])
-@pytest.mark.parametrize(
-    ("body", "expected"),
-    [
-        ("{}", False),
-        ("with contextlib.nullcontext(): {}", False),
-        ("try: {}\nfinally: int()", False),
-        ("try: {}\nexcept OSError: sys.exit('already running')", False),
-        ("try: {}\nexcept OSError as error: raise RuntimeError from error", False),
-        ("try: int()\nexcept OSError: pass\n{}", False),
-        ("with contextlib.suppress(OSError): {}", True),
-        ("try: {}\nexcept OSError: return", True),
-        ("try: {}\nexcept KeyError: raise\nexcept OSError: pass", True),
-        ("try: {}\nexcept OSError as error:\n if error.errno != 11: raise", True),
-        ("try:\n with contextlib.nullcontext(): {}\nexcept OSError: pass", True),
-    ],
-)
-def test_whether_a_frame_may_handle_an_exception(body: str, expected: bool, call: str) -> None:
-    results = []
-
-    def inspect(depth: int = 1) -> None:
-        results.append(control_flow.may_handle_exception(sys._getframe(depth)))
-
-    async def wait() -> None:
-        await asyncio.sleep(0)
-        inspect(2)
-
-    variables: dict[str, Any] = {"call": inspect, "wait": wait, "contextlib": contextlib}
-    exec(f"async def main():\n{textwrap.indent(body.format(call), ' ')}", variables)
-    asyncio.run(variables["main"]())
-    assert results == [expected]
+def test_missing_a_private_variable_warns(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+    load = loader("""
+        def load():
+            os.getenv("SHOP_DB")
+            if podwire.current_pod() == "shop-0":
+                write()
+            os.getenv("SHOP_DB")
+    """)
+    assert [run(pod, load) for pod in ("shop-0", "shop-0", "mail")] == ["shop-0", "shop-0", None]
+    assert not caplog.text
+    assert run("shop-1", load) is None
+    assert "'SHOP_DB', which another instance has set at <stdin>:5" in caplog.text

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.testing.serving.files import pid_files
 from podwire.emulator.testing.serving.files.lock_requests import Request
 
 if TYPE_CHECKING:
@@ -40,21 +41,26 @@ def test_getlk_reports_the_merged_range(start: Start, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "strict", "is_private"),
-    [("app.pid", "", True), ("pidfile", "0", True), ("rapid", "", False), ("app.pid", "1", False)],
+    ("has_failed", "strict", "is_private"),
+    [(True, "", True), (False, "", False), (True, "1", False)],
 )
 def test_each_pod_can_lock_a_pid_file(
     start: Start,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-    name: str,
+    has_failed: bool,
     strict: str,
     is_private: bool,
 ) -> None:
     monkeypatch.setenv("PODWIRE_STRICT_SERVE", strict)
     one, other = start("one"), start("other")
-    with one(open, tmp_path / name, "w") as mine, other(open, tmp_path / name, "w") as theirs:
+    path = tmp_path / "app.pid"
+    pid_files.begin_start(other.instance, {}, is_first=True)
+    with one(open, path, "w") as mine, other(open, path, "w") as theirs:
         one(fcntl.lockf, mine, TRY)
+        with pytest.raises(BlockingIOError):
+            other(fcntl.lockf, theirs, TRY)
+        assert pid_files.end_start(other.instance, has_failed=has_failed) is is_private
         found = other(fcntl.fcntl, theirs, fcntl.F_GETLK, Request(fcntl.F_WRLCK).pack())
         assert (Request.unpack(found).kind == fcntl.F_UNLCK) is is_private
         with contextlib.nullcontext() if is_private else pytest.raises(BlockingIOError):
