@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import subprocess
 import sys
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -80,7 +81,14 @@ class Process:
         self._process.kill()
 
     async def terminate(self) -> None:
+        # A handler that sets an Event deadlocks if it interrupts the start of its wait.
+        while await self._is_executing():
+            await asyncio.sleep(0.01)
         self._process.terminate()
+
+    async def _is_executing(self) -> bool:
+        command = ["ps", "-o", "state=", "-p", str(self._process.pid)]
+        return (await asyncio.to_thread(subprocess.check_output, command)).startswith((b"R", b"D"))
 
     expire = kill
 
