@@ -1,6 +1,7 @@
 """Records browser sessions into a folder; ``write.py`` runs this with a release on the path.
 
-The release's own ``tests.support`` drives its session as the page does.
+The release's own ``tests.support`` drives its session as the page does.  Use the page's version of
+Python, as every stored session has: a command's virtual duration can differ slightly with another.
 """
 
 from __future__ import annotations
