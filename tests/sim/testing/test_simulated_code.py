@@ -38,6 +38,9 @@ if TYPE_CHECKING:
 
 DAY_S = 86_400
 
+# The first call may run ``ip`` to find a MAC address, and a test here must not run a process.
+uuid.getnode()
+
 
 def virtual(main: Any, seed: int = 0) -> Any:
     return podwire.run(main, time="virtual", seed=seed)
