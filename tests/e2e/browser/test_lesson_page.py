@@ -316,6 +316,7 @@ async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Ser
     await page.go(server.url)
     await page.click(".card[href$='bung-1']")
     await page.click("#hint")
+    await page.shows("No more hints")  # the longer label moves the next button
     await page.click("#solution")
     assert await check(page) == "solved"
     await page.shows("podwire exec node-1 -- sysctl -w net.ipv4.ip_forward=1")
