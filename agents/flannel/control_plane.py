@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.flannel.core.annotations import KEYS
 from podwire.agents.flannel.core.lease import format_key, parse_key, parse_value
+from podwire.agents.networkpolicy.core.permissions import POLICY_RULES
 from podwire.agents.pod_network import ControlPlaneNetwork
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.base.notices import ETCD, level_of
@@ -31,14 +32,6 @@ LOOKUP_TIMEOUT_S: Final = 5.0
 LIST_REUSE_S: Final = 2.0
 # Writes of one transaction; etcd accepts 128 by default (--max-txn-ops).
 MAX_WRITES: Final = 100
-# What nodes read to enforce NetworkPolicies.
-_POLICY_RULES: Final = tuple(
-    {"apiGroups": [group], "resources": resources, "verbs": ["get", "list", "watch"]}
-    for group, resources in (
-        ("", ["pods", "namespaces"]),
-        ("networking.k8s.io", ["networkpolicies"]),
-    )
-)
 
 
 class FlannelControlPlane(ControlPlaneNetwork):
@@ -56,7 +49,7 @@ class FlannelControlPlane(ControlPlaneNetwork):
         self._lease_ids: dict[str, list[int]] = {}
         self._listed_until = float("-inf")
         if network_policies:
-            self.rules = _POLICY_RULES
+            self.rules = POLICY_RULES
         self._writes = [
             Put(SUBNETS + format_key(*key).encode(), _unused_reservation(ip))
             for ip, key in reservations

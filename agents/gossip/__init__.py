@@ -13,7 +13,9 @@ The layout is that of every pod network (ARCHITECTURE.md, "Pod networks"):
   formulas, such as the suspicion timeout, are in ``core/settings.py``.  A node that begins alone
   finds the others with ``seeds.py`` and ``joiner.py``.
 - ``node/`` runs a member on sockets (``daemon.py``), programs tunnels and routes
-  (``dataplane.py``) and connects pods (``pods.py``).  ``assembly.py`` combines them.
+  (``dataplane.py``) and connects pods (``pods.py``).  ``assembly.py`` combines them, and
+  ``policies.py`` adds the optional enforcement of NetworkPolicies.
+- ``control_plane.py`` has the permissions for that.
 
 Nothing runs in the control plane.  ``scenario.yaml`` has the steps of ``podwire demo``.
 """

@@ -15,7 +15,7 @@ from podwire.agents.pod_network import Traffic
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.pod_network import Machine, NodeNetwork
+    from podwire.agents.pod_network import ControlPlaneNetwork, Machine, NodeNetwork
 
 
 class Gossip(GossipNetworkSettings):
@@ -24,6 +24,10 @@ class Gossip(GossipNetworkSettings):
     name: ClassVar[str] = "gossip"
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
+    policy_drops: ClassVar[Mapping[str, str]] = {
+        "ingress": r"-A FORWARD -o cali\+ -j DROP",
+        "egress": "-A POD-POLICY-EGRESS ",
+    }
     transport: ClassVar[str] = "IP in IP"
     failure_event: ClassVar[str] = "member failed"
     protocol_view = "SWIM gossip", Path(__file__).with_name("protocol.yaml")
@@ -48,6 +52,8 @@ class Gossip(GossipNetworkSettings):
             importlib.import_module(".node.vxlan_tunnel", __package__)
         if self.encryption is not False:
             importlib.import_module(".node.keys", __package__)
+        if self.network_policies:
+            importlib.import_module(".node.policies", __package__)
 
     def repeats_s(self, nodes: int) -> float:
         """Return the interval of the full state exchange."""
@@ -55,6 +61,18 @@ class Gossip(GossipNetworkSettings):
 
     def node(self, machine: Machine) -> NodeNetwork:
         """The member on one node, its routes and its pods."""
+        if self.network_policies:
+            from podwire.agents.gossip.node.policies import GossipWithPolicies
+
+            return GossipWithPolicies(self, machine)
         from podwire.agents.gossip.node.assembly import GossipNode
 
         return GossipNode(self, machine)
+
+    def control_plane(self) -> ControlPlaneNetwork:
+        """Let nodes read NetworkPolicies, if they enforce them."""
+        if not self.network_policies:
+            return super().control_plane()
+        from podwire.agents.gossip.control_plane import PolicyControlPlane
+
+        return PolicyControlPlane()

@@ -58,6 +58,7 @@ class GossipNetworkSettings(Network):
             "Encrypt gossip messages: `true` for a generated key, a key from `serf keygen`, or a "
             "list of keys of which the first one encrypts."
         ),
+        "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
     }
 
     subnet_len: int = 24
@@ -65,10 +66,11 @@ class GossipNetworkSettings(Network):
     profile: str = "lan"
     encryption: bool | tuple[bytes, ...] = False
     settings: GossipSettings = PROFILES["lan"]
+    network_policies: bool = False
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
-        """Read ``subnetLen``, ``serf``, ``encryption``, and ``profile`` with its overrides."""
+        """Read the fields that ``field_descriptions`` lists."""
         # Smaller networks still have room for four nodes.
         subnet_len = fields.number("subnetLen", max(24, min(30, pod_cidr.length + 2)), 16, 30)
         if subnet_len < pod_cidr.length:
@@ -86,6 +88,7 @@ class GossipNetworkSettings(Network):
             profile,
             _keys(fields.get("encryption", False)),
             protocol_fields.read_settings(fields, PROFILES[profile]),
+            fields.boolean("networkPolicies", default=False),
         )
 
     def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:

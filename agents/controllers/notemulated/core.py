@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 MAX_MESSAGE: Final = 1024
 NO_POLICIES: Final = (
     "this NetworkPolicy has no effect: enforcement is not emulated on this pod network; use "
-    "Calico, Weave, or flannel with networkPolicies: true"
+    "Calico, Weave, or flannel or gossip with networkPolicies: true"
 )
 _CALICO: Final = ("cni.projectcalico.org/", "qos.projectcalico.org/", "projectcalico.org/")
 # Prefixes of the annotations that configure a network, by the kind that they are read from.

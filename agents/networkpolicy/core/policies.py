@@ -6,12 +6,12 @@ Each IP version has the same chains, with separate sets.
 
 With a layout whose ``chain`` is NPC, the first packet of a connection takes this path:
 
-    FORWARD, from the bridge -> NPC-EGRESS   returns unless the source is isolated
+    FORWARD, from a pod -> NPC-EGRESS        returns unless the source is isolated
         -> NPC-EGRESS-CUSTOM                 the egress rules, each of which marks the packet
         drops the packet if it has no mark
-    FORWARD, to the bridge -> NPC            accepts unless the destination is isolated
+    FORWARD, to a pod -> NPC                 accepts unless the destination is isolated
         -> NPC-INGRESS                       the ingress rules, each of which accepts the packet
-    FORWARD, to the bridge                   drops the packet
+    FORWARD, to a pod                        drops the packet
 
 An egress rule only marks, because ACCEPT would skip the ingress rules of a destination on the same
 node.  A selector becomes an IP set, so the rules stay the same while pods come and go.
@@ -50,12 +50,13 @@ _ALWAYS_ALLOWED: Final = {
 class Layout(NamedTuple):
     """Where a pod network has its rules.
 
+    ``pod_devices`` is the pods' bridge, or a pattern for their veths, such as ``cali+``.
     ``chain`` and ``set_prefix`` begin the names of chains and IP sets; ``program`` is the name in
     logs and requests.  ``last_hooks`` are further rules for the beginning of FORWARD.
     """
 
     program: str
-    bridge: str
+    pod_devices: str
     chain: str
     set_prefix: str
     last_hooks: tuple[str, ...] = ()
@@ -71,9 +72,9 @@ class Layout(NamedTuple):
     def hooks(self) -> tuple[str, ...]:
         """The first rules of FORWARD; they precede kube-proxy's, which accept some packets."""
         return (
-            f"-i {self.bridge} -j {self.chain}-EGRESS",
-            f"-o {self.bridge} -j {self.chain}",
-            f"-o {self.bridge} -j DROP",
+            f"-i {self.pod_devices} -j {self.chain}-EGRESS",
+            f"-o {self.pod_devices} -j {self.chain}",
+            f"-o {self.pod_devices} -j DROP",
             *self.last_hooks,
         )
 

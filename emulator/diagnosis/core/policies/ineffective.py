@@ -235,7 +235,7 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
         "does not enforce policies"
     )
     remedy = advise(
-        "Use Calico, Weave, or flannel with 'networkPolicies: true' in the cluster file",
+        "Use Calico, Weave, or flannel or gossip with 'networkPolicies: true' in the cluster file",
         in_browser="Start a cluster with Calico or Weave",
     )
     about = subject("NetworkPolicy", policies[0])

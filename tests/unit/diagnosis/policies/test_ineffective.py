@@ -58,7 +58,7 @@ def unenforced(beginning: str) -> Finding:
         "policy-unenforced",
         "NetworkPolicy/guard",
         f"{beginning} the pod network flannel does not enforce policies",
-        "Use Calico, Weave, or flannel with 'networkPolicies: true' in the cluster file",
+        "Use Calico, Weave, or flannel or gossip with 'networkPolicies: true' in the cluster file",
     )
 
 
