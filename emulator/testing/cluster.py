@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.options import ClusterOptions
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
+from podwire.emulator.testing.cluster_nodes import ClusterNodes
 from podwire.emulator.testing.default_control_plane import choose_kubernetes
 from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import Topology
 
 
-class Cluster(ClusterHostPrograms, ClusterChaos):
+class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes):
     """A temporary Kubernetes cluster that runs for the duration of an ``async with`` block.
 
         async with Cluster(nodes=2) as cluster:
@@ -113,7 +114,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
         The cluster keeps running when the block exits.  Only the objects and faults that were
         created through this object or its ``kubeconfig`` are removed, and its changes to other
         objects are undone.  If the process is killed, the next ``attach`` does that.  Whatever
-        cannot be removed causes a ``RuntimeWarning``.
+        cannot be removed causes a ``RuntimeWarning``.  ``add_node`` and ``remove_node`` are not
+        undone.
 
         Entering the block raises ``UsageError`` if the cluster is not running, or in virtual time.
         """

@@ -44,7 +44,7 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     injector = await cluster.injector(status)
     faults = active = injector.faults()
     if "machine" in status:
-        from podwire.emulator.cli.lifecycle.health import disk_faults
+        from podwire.emulator.cluster.client.storage_health import disk_faults
 
         if full := disk_faults(status["directory"]):
             warning = f"warning: this machine may not know the latest faults: {full[0]}"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import format_time
-from podwire.emulator.cli.lifecycle.health import RESPONSE_TIMEOUT_S
+from podwire.emulator.cluster.client.storage_health import RESPONSE_TIMEOUT_S
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import ssl
 import sys
 from pathlib import Path
@@ -13,25 +12,20 @@ from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.tls.failures import tls_failure_of
+from podwire.emulator.cluster.client.storage_health import RESPONSE_TIMEOUT_S, etcd_faults
 from podwire.emulator.cluster.state.contents import PKI
-from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import ETCD_SOCKET, machine_socket
-from podwire.emulator.host.control.client import ServerClient
+from podwire.emulator.cluster.state.sockets import machine_socket
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.sharing import SharingClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.supervisor_messages import ComponentStatus
 
-# An answer takes milliseconds, but some seconds if there are more busy processes than cores.
-RESPONSE_TIMEOUT_S: Final = 4.0
 # What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
 # /health etcd would import a web server, half a second and 15 MB.
 _HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
-# With less free space than this, the disk counts as full.
-MIN_FREE_BYTES: Final = 256 * 1024
 # What is copied from a node's answer.
 _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
 
@@ -82,7 +76,7 @@ def warn_about_nodes(nodes: list[ComponentStatus]) -> None:
 
 async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:
     """Give a responding etcd its ``faults``; with one it rejects writes, and is not ready."""
-    if etcd.get("responding") and (faults := await _etcd_faults(control)) is not None:
+    if etcd.get("responding") and (faults := await etcd_faults(control)) is not None:
         etcd["faults"], etcd["ready"] = faults, not faults
 
 
@@ -103,40 +97,6 @@ async def check_api_tls(controlplane: ComponentStatus, directory: str) -> None:
     except OSError as error:
         if failure := tls_failure_of(error):
             controlplane["faults"] = [*controlplane.get("faults", ()), str(failure)]
-
-
-async def write_fault(status: ClusterStatus) -> str:
-    """Why the cluster cannot store changes (a full disk, an etcd alarm); "" if it can."""
-    faults = None
-    if status["etcd"].get("ready"):
-        faults = await _etcd_faults(ClusterDirectory(status["name"]).sockets / ETCD_SOCKET)
-    if faults:
-        return f"etcd: {faults[0]}"
-    return next(iter(disk_faults(status["directory"])), "")
-
-
-async def _etcd_faults(control: Path) -> list[str] | None:
-    # An etcd that an earlier version started has no control socket.
-    with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(control) as client:
-            return (await client.status())["faults"]
-    return None
-
-
-def disk_faults(directory: str) -> list[str]:
-    """A message if the cluster's disk is full; nodes notice that before etcd's log does."""
-    try:
-        disk = os.statvfs(directory)
-    except OSError:
-        return []
-    is_root = os.geteuid() == 0  # it may use reserved blocks
-    free_bytes = (disk.f_bfree if is_root else disk.f_bavail) * disk.f_frsize
-    # File systems without a fixed size report a total of zero.
-    if disk.f_blocks and free_bytes < MIN_FREE_BYTES:
-        return [f"disk full: {free_bytes // 1024} KiB of space left for {directory}; free some"]
-    if disk.f_files and not (disk.f_ffree if is_root else disk.f_favail):
-        return [f"disk full: no inodes left for {directory}; delete some files"]
-    return []
 
 
 async def _probe(component: ComponentStatus) -> Mapping[str, object] | None:

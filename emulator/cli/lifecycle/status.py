@@ -21,10 +21,10 @@ from podwire.emulator.cli.lifecycle.health import (
     check_api_tls,
     check_etcd_writes,
     check_health,
-    disk_faults,
 )
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
+from podwire.emulator.cluster.client.storage_health import disk_faults
 from podwire.emulator.cluster.client.topology import active_faults, events_of
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.contents import ROSTER

@@ -28,7 +28,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _remove(args: argparse.Namespace) -> int:
-    from podwire.emulator.cli.lifecycle.node_drain import Removal
+    from podwire.emulator.cluster.client.node_drain import Removal
+    from podwire.emulator.cluster.client.operator import Operator
 
     status = await fetch_status(args)
     known = [machine["name"] for machine in machines_in(status)]
@@ -45,7 +46,7 @@ async def _remove(args: argparse.Namespace) -> int:
             f"a machine cannot remove itself; run this command on another one, such as {known[0]}"
         )
     names = [node["name"] for node in status["nodes"] if node["machine"] == args.machine]
-    async with Removal.begin(status, names, force=args.force) as removal:
+    async with Removal.begin(Operator(status["name"]), status, names, force=args.force) as removal:
         for name in names:
             await removal.cordon(name)
         volumes = {name: await removal.drain(name) for name in names}

@@ -17,6 +17,7 @@ from podwire.emulator.cluster.client.status import (
     supervisor_of,
 )
 from podwire.emulator.cluster.faults.injector import Injector
+from podwire.emulator.cluster.faults.planner import entries_of
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.cluster.state.contents import ATTACHED
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -134,5 +135,8 @@ class _Supervised:
         _unmark(self._status, fault)
 
     async def heal(self, names: Sequence[str]) -> None:
+        # The fault of a removed node has ended with it.
+        present = {each["name"] for each in entries_of(self._status)}
+        names = [name for name in names if name in present]
         async with supervisor_of(self._status) as supervisor:
             await asyncio.gather(*(supervisor.heal(name, names) for name in names))

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.persistentvolume.removed_node import FILES_ON_NODE
 from podwire.agents.kubelet.core.volumes import directory_of
-from podwire.emulator.base.commands import suggest
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.placement import volume_fits_node
@@ -67,8 +66,8 @@ def _has_files(root: Path, path: str) -> bool:
     return os.path.lexists(f"{root}{path}")
 
 
-def describe_volume(volume: NodeVolume, node: str, root: Path | None) -> str:
-    """What the removal of ``node`` means for a volume."""
+def describe_volume(volume: NodeVolume, node: str, root: Path | None, remedy: str) -> str:
+    """What the removal of ``node`` means for a volume; ``remedy`` adds the node again."""
     files = "it has no files"
     if root is None:
         files = f"its files are kept on that node's machine, in nodes/{node}{volume.path}"
@@ -77,5 +76,5 @@ def describe_volume(volume: NodeVolume, node: str, root: Path | None) -> str:
     effect = "is unusable without" if volume.needs_node else "does not have the same files without"
     return (
         f"persistent volume {volume.name} {effect} {node}; {files}; "
-        f"'{suggest('nodes add', node)}' makes it available again"
+        f"{remedy} makes it available again"
     )

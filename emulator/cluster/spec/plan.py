@@ -189,6 +189,15 @@ class ClusterPlan:
             return host.startswith(f"127.{self.loopback_range}.")
         return host == "127.0.0.1"
 
+    @property
+    def has_separate_hosts(self) -> bool:
+        """True if each node has a separate real address."""
+        return loopback_is_routable()
+
+    def node_host(self, index: int) -> str:
+        """Return the real address of node number ``index``, if nodes have separate ones."""
+        return node_host(self.loopback_range, index)
+
     def log(self, component: str) -> Path:
         return self.directory / "logs" / f"{component}.log"
 
@@ -250,9 +259,7 @@ def free_hosts(plan: ClusterPlan, count: int) -> list[str]:
     if plan.member is not None and plan.roster is not None:
         spare = spare_hosts(plan.loopback_range, plan.roster.by_name[plan.member.name].slot)
         return [host for host in spare if host not in taken][:count]
-    base = parse_ip(f"127.{plan.loopback_range}.0.0")
-    numbers = range(len(plan.nodes) + count)
-    hosts = (format_ip(base + _node_offset(index)) for index in numbers)
+    hosts = map(plan.node_host, range(len(plan.nodes) + count))
     return [host for host in hosts if host not in taken][:count]
 
 
@@ -263,7 +270,7 @@ def kubelet_hosts(plan: ClusterPlan) -> list[str]:
 
 def plan_added_node(plan: ClusterPlan, spec: NodeSpec) -> NodePlan:
     """The addresses of a node that joins the running cluster; the others keep theirs."""
-    if not loopback_is_routable():
+    if not plan.has_separate_hosts:
         raise UsageError(
             "adding nodes requires a separate loopback address for each node, which this host "
             "does not provide"

@@ -31,7 +31,7 @@ from podwire.emulator.cluster.supervisor.fault_times import FaultTimes
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
-from podwire.emulator.cluster.supervisor.node_changes import SERVERS, NodeChanges
+from podwire.emulator.cluster.supervisor.node_changes import SERVERS, STOP_GRACE_S, ProcessChanges
 from podwire.emulator.cluster.supervisor.process_faults import (
     begin_fault,
     kill_with_programs,
@@ -68,7 +68,6 @@ STABLE_AFTER_S: Final = 10.0
 # If a component crashes this often with the same error while the cluster starts, the start fails
 # early and not only after the timeout: there is a bug, most likely in a new pod network or image.
 MAX_SAME_CRASHES: Final = 5
-STOP_GRACE_S: Final = 3.0
 # Requested forks that are not confirmed; the limit keeps the channel's buffers small.
 MAX_FORKS_IN_FLIGHT: Final = 16
 # How often processes are polled whose parent, the zygote, died; they end within milliseconds.
@@ -160,7 +159,7 @@ class Supervisor:
             SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
             SupervisorMethod.SET_FAULTS: self._set_faults,
             SupervisorMethod.SET_FLOATING: self.topology.set_floating,
-            **NodeChanges(self, self._log).handlers,
+            **ProcessChanges(self, self._log).handlers,
         }
         server = ControlServer(machines.extend(handlers) if machines else handlers, self._log)
         try:
@@ -487,7 +486,7 @@ class Supervisor:
         else:
             # The caller stops waiting for a machine that is cut off.
             await shielded(self._restart_healed(state))
-        while not (state.ready or state.fault or self._stopping.is_set()):
+        while not (state.ready or state.fault or state.is_leaving or self._stopping.is_set()):
             if self._lacks_server(needed):
                 return
             self._changed.clear()

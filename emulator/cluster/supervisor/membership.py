@@ -18,6 +18,7 @@ from podwire.emulator.cluster.state.stored import PROVISIONED_VOLUMES, read_reco
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
+    import random
     from collections.abc import Iterable
     from pathlib import Path
 
@@ -57,14 +58,16 @@ def remove_node(plan: ClusterPlan, name: str) -> ClusterPlan:
     return changed
 
 
-async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
+async def release_node(
+    plan: ClusterPlan, node: NodePlan, rng: random.Random | None = None
+) -> str | None:
     """Release a stopped node's part of the pod network; return a warning if that fails."""
     from podwire.etcd.client import EtcdClient, EtcdError
 
     try:
         async with (
             asyncio.timeout(RELEASE_TIMEOUT_S),
-            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
+            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access, rng=rng) as etcd,
         ):
             # The pod network may have chosen any of the node's interfaces.
             for ip in (each for each in node.spec.addresses if each != node.spec.ip6):
@@ -78,14 +81,16 @@ async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
     return None
 
 
-async def until_forgotten(plan: ClusterPlan, names: Iterable[str]) -> None:
+async def until_forgotten(
+    plan: ClusterPlan, names: Iterable[str], rng: random.Random | None = None
+) -> None:
     """Wait until the pod network has cleaned up after removed nodes, if it can."""
     from podwire.etcd.client import EtcdClient, EtcdError
 
     with contextlib.suppress(EtcdError, OSError, UsageError):
         async with (
             asyncio.timeout(CLEANUP_TIMEOUT_S),
-            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
+            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access, rng=rng) as etcd,
         ):
             for name in names:
                 while True:

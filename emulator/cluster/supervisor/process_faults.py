@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.supervisor.signals import signal_component
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.net.faults import CRASH, HANG
 
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import NodePlan
+    from podwire.emulator.host.control.transport import Connector
 
 # Nodes answer within milliseconds; one that does not is killed all the same.
 RESPONSE_TIMEOUT_S: Final = 1.0
@@ -75,28 +77,45 @@ async def reset_connections(
     await asyncio.gather(*(_call(path, reset) for path in control_sockets))
 
 
-async def introduce_nodes(control_sockets: Iterable[Path], nodes: Iterable[NodePlan]) -> None:
+async def introduce_nodes(
+    control_sockets: Iterable[Path], nodes: Iterable[NodePlan], transport: Connector = UNIX_SOCKETS
+) -> None:
     """Report added nodes to machines that do not learn of them from the pod network."""
     addresses = [node.address for node in nodes]
     await asyncio.gather(
-        *(_call(path, lambda peer: peer.know_nodes(addresses)) for path in control_sockets)
+        *(
+            _call(path, lambda peer: peer.know_nodes(addresses), transport)
+            for path in control_sockets
+        )
     )
 
 
-async def forget_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
+async def forget_node(
+    control_sockets: Iterable[Path], node: NodePlan, transport: Connector = UNIX_SOCKETS
+) -> None:
     """Notify nodes that one was removed, whose real address another one may get."""
     await asyncio.gather(
-        *(_call(path, lambda peer: peer.forget_node(node.address)) for path in control_sockets)
+        *(
+            _call(path, lambda peer: peer.forget_node(node.address), transport)
+            for path in control_sockets
+        )
     )
 
 
-async def give_back(control_socket: Path) -> None:
+async def give_back(control_socket: Path, transport: Connector = UNIX_SOCKETS) -> None:
     """Have a node that is removed give others what it owns in the pod network."""
-    await _call(control_socket, NodeClient.give_back)
+    await _call(control_socket, NodeClient.give_back, transport)
 
 
-async def _call(control_socket: Path, call: Callable[[NodeClient], Awaitable[None]]) -> None:
+async def _call(
+    control_socket: Path,
+    call: Callable[[NodeClient], Awaitable[None]],
+    transport: Connector = UNIX_SOCKETS,
+) -> None:
     """Call a node, if it answers."""
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S), NodeClient(control_socket) as client:
+        async with (
+            asyncio.timeout(RESPONSE_TIMEOUT_S),
+            NodeClient(control_socket, transport) as client,
+        ):
             await call(client)

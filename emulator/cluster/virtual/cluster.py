@@ -41,6 +41,7 @@ from podwire.emulator.cluster.virtual.hosts import (
     Component,
     NodeHost,
     SharedInfrastructure,
+    check_started,
     etcd_host,
 )
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
@@ -55,8 +56,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.virtual.node_changes import HostChanges
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.events import Event
     from podwire.emulator.net.sim.world import World
@@ -78,10 +82,12 @@ class VirtualCluster:
         check_supported(spec)
         self.world = world
         self._controllers = controllers
-        self.plan = plan = simulated_plan(spec, directory)
+        self.first_plan = plan = simulated_plan(spec, directory)
+        # Replaced when a node is added or removed.
+        self.plan: ClusterPlan = plan
         self.credentials = seeded_credentials(world, plan)
         self.admin = kubeconfig(plan, self.credentials, ADMIN)
-        site = SharedInfrastructure(world)
+        self._site = site = SharedInfrastructure(world)
         # Connects ``NodeClient``s to the ``control`` addresses in ``status``.
         self.control = site.control
         # Replaced by each start of the control plane.
@@ -94,11 +100,14 @@ class VirtualCluster:
         }
         self.nodes = [NodeHost(site, config) for config in node_configs(plan, self.credentials)]
         self.components = {**self.servers, **{node.name: node for node in self.nodes}}
+        self._changes: HostChanges | None = None
         self.fault_store = site.faults
         self.failed = HostFaults(
             world.fabric, self.components, functools.partial(until_ready, world)
         )
-        self._supervisor = VirtualSupervisor(site, plan, self.components, self.failed.active)
+        self._supervisor = VirtualSupervisor(
+            site, lambda: self.plan, self.components, self.failed.active, self._change_nodes
+        )
         self.failed.on_change = self._supervisor.topology.update
 
     @classmethod
@@ -157,7 +166,7 @@ class VirtualCluster:
         )
 
     async def _run_control_plane(self, env: RoleEnv) -> None:
-        plan = self.plan
+        plan = self.first_plan
         config = controlplane_config(plan, self.credentials)
         apiserver = dataclasses.replace(
             config.apiserver,
@@ -176,7 +185,21 @@ class VirtualCluster:
         await run_controlplane(config, env, listener, local, self._inside)
 
     def _events(self) -> AsyncGenerator[Event]:
-        return follow(SupervisorClient(self._supervisor.address, self.control))
+        return follow(self.supervisor_client())
+
+    def supervisor_client(self) -> SupervisorClient:
+        """Return a client that can follow the topology, and add and remove nodes."""
+        return SupervisorClient(self._supervisor.address, self.control)
+
+    async def _change_nodes(self, call: Call) -> Any:
+        from podwire.emulator.cluster.virtual.node_changes import HostChanges
+
+        self._changes = self._changes or HostChanges(self, self._site)
+        return await self._changes.serve(call)
+
+    def node_sockets(self) -> list[Path]:
+        """Return the control addresses of the machines that are ready."""
+        return [self.plan.socket(node.name) for node in self.nodes if node.is_ready]
 
     def make_client(self) -> RestClient:
         """Return an administrator's client of the API server, on a separate host."""
@@ -222,6 +245,8 @@ class VirtualCluster:
     async def stop(self) -> None:
         """Power off all hosts."""
         await self._supervisor.close()
+        if self._changes is not None:
+            await self._changes.close()
         for component in reversed(self.components.values()):
             await component.crash()
 
@@ -237,7 +262,8 @@ async def until_ready(world: World, components: Collection[Component]) -> None:
     try:
         await world.until(
             lambda: (
-                all(each.is_ready for each in components) or any(each.error for each in components)
+                all(each.is_ready or each.is_leaving for each in components)
+                or any(each.error for each in components)
             ),
             within_s=START_WITHIN_S,
             what="the components are ready",
@@ -245,9 +271,4 @@ async def until_ready(world: World, components: Collection[Component]) -> None:
     except AssertionError as error:
         late = ", ".join(each.name for each in components if not each.is_ready)
         raise PodwireError(f"not ready: {late}; {error}") from None
-    for each in components:
-        if (cause := each.error) is not None:
-            while isinstance(cause, BaseExceptionGroup):
-                cause = cause.exceptions[0]
-            kind = "" if isinstance(cause, PodwireError) else f"{type(cause).__name__}: "
-            raise PodwireError(f"{each.name} failed to start: {kind}{cause}") from cause
+    check_started(components)

@@ -40,6 +40,8 @@ class HostFaults:
 
     async def fail(self, fault: ProcessFault) -> None:
         """See ``ProcessControl``."""
+        if self._is_removed(fault.machine):
+            raise UsageError(f"{fault.machine} was removed from the cluster")
         if fault.machine in self.active:
             raise UsageError(self.active[fault.machine].with_remedy())
         self.active[fault.machine] = fault
@@ -50,6 +52,7 @@ class HostFaults:
 
     async def heal(self, names: Sequence[str]) -> None:
         """See ``ProcessControl``."""
+        names = [name for name in names if not self._is_removed(name)]
         ended = [self.active.pop(name) for name in names if name in self.active]
         stopped = [self._components[each.machine] for each in ended if not each.keeps_state]
         for component in stopped:
@@ -58,17 +61,25 @@ class HostFaults:
         # With processes, the host's kernel notifies the peers at this moment, too.
         for each in ended:
             self._fabric.resume(self._components[each.machine].host)
-        if self._hinders(names):
+        if self.hinders(names):
             return None
         ready = asyncio.ensure_future(self._until_ready(stopped))
         try:
-            while not self._hinders(names):
+            while not self.hinders(names):
                 if (await asyncio.wait([ready], timeout=POLL_S))[0]:
                     return ready.result()
         finally:
             ready.cancel()
 
-    def _hinders(self, names: Sequence[str]) -> bool:
+    def forget(self, name: str) -> None:
+        """End the fault of a machine that was removed."""
+        self.active.pop(name, None)
+        self._changed()
+
+    def _is_removed(self, name: str) -> bool:
+        return name not in self._components or self._components[name].is_leaving
+
+    def hinders(self, names: Sequence[str]) -> bool:
         """Return whether a fault keeps these machines from becoming ready."""
         faults = (self.active.get(name) for name in ("etcd", "controlplane", *names))
         return any(fault is not None and fault.kind != SLOW for fault in faults)

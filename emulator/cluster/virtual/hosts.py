@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import dataclasses
 import functools
 import itertools
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.daemon import Node
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.components import etcd
 from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
@@ -20,7 +21,7 @@ from podwire.emulator.net.sim.segment import Segment, SimTransport
 from podwire.emulator.net.topology import MTU
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Coroutine
+    from collections.abc import Callable, Collection, Coroutine, Iterator
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.startup_barrier import StartupBarrier
@@ -50,7 +51,9 @@ class SharedInfrastructure:
         self.faults = MemoryStore(self.control)
         # Called when a component starts, becomes ready or stops.
         self.on_change: Callable[[], None] = lambda: None
-        # The machines that have started, in that order.  Their addresses never change.
+        # Numbers the starts by name, so that a node never repeats its namesake's random numbers.
+        self.starts: dict[str, Iterator[int]] = collections.defaultdict(itertools.count)
+        # The machines that have started, in that order.  The list grows; a removal replaces it.
         self._peers: list[UnderlayEntry] = []
         self._peers_changed = asyncio.Event()
 
@@ -58,14 +61,31 @@ class SharedInfrastructure:
         """Add a machine, and report the others to it until cancelled."""
         if all(peer.name != own.name for peer in self._peers):
             self._peers.append(own)
-            self._peers_changed.set()
-            self._peers_changed = asyncio.Event()
-        reported = 0
+            self._notify_followers()
+        peers, reported = self._peers, 0
         while True:
             changed = self._peers_changed
-            new, reported = self._peers[reported:], len(self._peers)
-            report([peer for peer in new if peer.name != own.name], [])
+            if peers is self._peers:
+                new, removed = peers[reported:], []
+            else:
+                before, now = {*peers[:reported]}, {*self._peers}
+                new = [peer for peer in self._peers if peer not in before]
+                removed = [peer for peer in peers[:reported] if peer not in now]
+            peers, reported = self._peers, len(self._peers)
+            report([peer for peer in new if peer.name != own.name], removed)
             await changed.wait()
+
+    def remove(self, node: NodeHost) -> None:
+        """Free the name and the addresses of a stopped node, and report that to the others."""
+        self.world.fabric.remove(node.host)
+        address = str(node.config.control_socket)
+        self.faults.addresses = [each for each in self.faults.addresses if each != address]
+        self._peers = [peer for peer in self._peers if peer.name != node.name]
+        self._notify_followers()
+
+    def _notify_followers(self) -> None:
+        self._peers_changed.set()
+        self._peers_changed = asyncio.Event()
 
 
 class Component:
@@ -75,11 +95,13 @@ class Component:
         self.name = name
         self.host = site.world.host(name, *addresses)
         self.is_ready = False
+        # It is being removed, and does not start again.
+        self.is_leaving = False
         # The exception that stopped the component, if any.
         self.error: BaseException | None = None
         self._site = site
         self._run = run
-        self._starts = itertools.count()
+        self._starts = site.starts[name]
 
     def start(self, *, gathers: bool = False) -> None:
         """Power the host on and run the component; for ``gathers`` see ``RoleEnv``."""
@@ -96,7 +118,8 @@ class Component:
         self.error = None
         self.host.is_up = True
         running = self.host.context.copy().run(self._run, env)
-        self.host.spawn(running, name="main").add_done_callback(self._ended)
+        self._main = self.host.spawn(running, name="main")
+        self._main.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self.is_ready = False
@@ -106,6 +129,13 @@ class Component:
             context = {"message": f"{self.name} failed", "exception": error}
             self._site.world.loop.call_exception_handler(context)
         self._site.on_change()
+
+    async def terminate(self, grace_s: float) -> None:
+        """Cancel the component as SIGTERM does, and kill it after the grace period."""
+        if grace_s and self._main.cancel():
+            await asyncio.wait([self._main], timeout=grace_s)
+        self.halt()
+        await self.host.until_stopped()
 
     def halt(self) -> None:
         """Kill the component: the host resets its connections, and then sends nothing."""
@@ -184,3 +214,13 @@ class NodeHost(Component):
         if not site.direct:
             return network
         return DirectNetwork(self.node.kernel.root, site.world.loop, self.address, site.direct)
+
+
+def check_started(components: Collection[Component]) -> None:
+    """Raise PodwireError if an exception has stopped one of the components."""
+    for each in components:
+        if (cause := each.error) is not None:
+            while isinstance(cause, BaseExceptionGroup):
+                cause = cause.exceptions[0]
+            kind = "" if isinstance(cause, PodwireError) else f"{type(cause).__name__}: "
+            raise PodwireError(f"{each.name} failed to start: {kind}{cause}") from cause

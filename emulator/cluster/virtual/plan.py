@@ -39,13 +39,25 @@ class SimulatedPlan(ClusterPlan):
         """The API server's URL.  Components use no TLS, whose bytes differ in every run."""
         return f"http://{self.api_host}:{self.api_port}"
 
+    @property
+    def has_separate_hosts(self) -> bool:
+        """See ``ClusterPlan``."""
+        return True
+
+    def node_host(self, index: int) -> str:
+        """See ``ClusterPlan``."""
+        return _node_host(index)
+
+
+def _node_host(index: int) -> str:
+    return format_ip(HOSTS.host(_FIRST_NODE + index))
+
 
 def simulated_plan(spec: ClusterSpec, directory: Path) -> SimulatedPlan:
     """Return the plan of a cluster whose files are in ``directory``."""
     ports = (spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
     nodes = tuple(
-        NodePlan(node, format_ip(HOSTS.host(_FIRST_NODE + index)), False, *ports)
-        for index, node in enumerate(spec.machines)
+        NodePlan(node, _node_host(index), False, *ports) for index, node in enumerate(spec.machines)
     )
     return SimulatedPlan(
         spec,

@@ -12,7 +12,7 @@ from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.virtual.hosts import Component, SharedInfrastructure
@@ -27,11 +27,12 @@ class VirtualSupervisor:
     def __init__(
         self,
         site: SharedInfrastructure,
-        plan: ClusterPlan,
+        plan: Callable[[], ClusterPlan],
         components: Mapping[str, Component],
         failed: Mapping[str, ProcessFault],
+        change_nodes: Handler,
     ) -> None:
-        self.address = str(plan.socket("supervisor"))
+        self.address = str(plan().socket("supervisor"))
         self.topology = LiveTopology(self._observe, FaultTimes(self._active, site.world.clock.time))
         self._site, self._plan = site, plan
         self._components, self._failed = components, failed
@@ -40,6 +41,8 @@ class VirtualSupervisor:
             SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
             SupervisorMethod.SET_FLOATING: self.topology.set_floating,
             SupervisorMethod.SET_FAULTS: self._set_faults,
+            SupervisorMethod.ADD_NODE: change_nodes,
+            SupervisorMethod.REMOVE_NODE: change_nodes,
         }
         self._server = ControlServer(handlers, site.world.env("supervisor").log)
         site.on_change = self.topology.update
@@ -66,5 +69,6 @@ class VirtualSupervisor:
             for name, each in self._components.items()
             if not (each.is_ready and each.host.is_up)
         }
+        states |= {name: "stopping" for name, each in self._components.items() if each.is_leaving}
         faults = (*self._faults.active, *map(ActiveFault, self._failed.values()))
-        return with_state(self._plan.topology, states, faults)
+        return with_state(self._plan().topology, states, faults)

@@ -30,6 +30,7 @@ from podwire.emulator.testing.commands import run_in_pod, run_on_node
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
 
+    from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.faults.targets import Listings
     from podwire.emulator.diagnosis.trace_result import Traced
@@ -84,6 +85,10 @@ class Machines(ABC):
     async def injector(self, api: RestClient) -> Injector:
         """Return the fault injector, for the cluster as it is now."""
 
+    def operator(self) -> Operator:
+        """Return the access with which nodes are added and removed."""
+        raise UsageError("the nodes of this cluster are fixed")
+
     @abstractmethod
     def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:
         """Return the network as a pod's programs see it; with ``node``, without the API server."""
@@ -122,7 +127,7 @@ class Machines(ABC):
 
     @property
     def initial_status(self) -> ClusterStatus:
-        """The status document at the start; raises UsageError if the cluster is not running."""
+        """The status when the nodes last changed; raises UsageError unless the cluster runs."""
         if self._initial is None:
             raise not_running()
         return self._initial

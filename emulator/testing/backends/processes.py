@@ -31,6 +31,7 @@ from podwire.emulator.testing.backends.subcommands import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.testing.backends.warm import Running
@@ -44,6 +45,10 @@ def _clean_up(directory: ClusterDirectory) -> None:
     """Remove what a cluster left that did not end by itself."""
     directory.remove_leftovers()
     directory.remove_kept_logs()
+
+
+def _addresses(status: ClusterStatus) -> list[tuple[str, str | None]]:
+    return [(node["name"], node.get("ip")) for node in status["nodes"]]
 
 
 class RealTime(Machines):
@@ -69,7 +74,16 @@ class RealTime(Machines):
         """See ``Machines``."""
         if self._initial is None:
             raise not_running()
-        return await fetch_status(self._name)
+        status = await fetch_status(self._name)
+        if self._initial is not None and _addresses(status) != _addresses(self._initial):
+            self._initial = status
+        return status
+
+    def operator(self) -> Operator:
+        """See ``Machines``."""
+        from podwire.emulator.testing.backends.operators import PythonOperator
+
+        return PythonOperator(self._name, context=self._name)
 
     @property
     def kubeconfig(self) -> Path:
@@ -85,6 +99,8 @@ class RealTime(Machines):
 
         async def find() -> str:
             name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
+            if name and self.find(name) is None:
+                await self.status()  # the node may have just joined
             return str(self.machine(name or "")["control"])
 
         return RemoteNetwork(find, f"{namespace}/{pod}")

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.worker import PodWorker
+    from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.virtual.hosts import NodeHost
@@ -78,6 +79,7 @@ class Simulated(Machines):
             await self.stop()
             raise
         self.transport, self._initial = self._cluster.control, self._cluster.status()
+        self._plan = self._cluster.plan
         world.trace.is_kept = False  # it is not read from here on
 
     async def stop(self) -> None:
@@ -96,6 +98,20 @@ class Simulated(Machines):
     async def status(self) -> ClusterStatus:
         """See ``Machines``."""
         return self._known().status()
+
+    @property
+    def initial_status(self) -> ClusterStatus:
+        """See ``Machines``."""
+        cluster = self._known()
+        if cluster.plan is not self._plan:
+            self._plan, self._initial = cluster.plan, cluster.status()
+        return super().initial_status
+
+    def operator(self) -> Operator:
+        """See ``Machines``."""
+        from podwire.emulator.testing.backends.operators import VirtualOperator
+
+        return VirtualOperator(self._known())
 
     async def check_working(self, name: str) -> None:
         """See ``Machines``; it builds the status document only for a machine that has failed."""

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.lifecycle import health, node_drain, nodes
+from podwire.emulator.cli.lifecycle import nodes
+from podwire.emulator.cluster.client import node_drain, operator, scaling, storage_health
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import (
@@ -25,6 +26,7 @@ from podwire.emulator.net.faults import (
 if TYPE_CHECKING:
     from pathlib import Path
 
+OPERATOR = operator.Operator("unit")
 POD = {"metadata": {"name": "web-1", "namespace": "shop"}}
 BUDGET = "Cannot evict pod as it would violate the pod's disruption budget."
 
@@ -45,7 +47,7 @@ async def test_a_budget_that_forbids_evictions_is_named_once(
 ) -> None:
     monkeypatch.setattr(node_drain, "POLL_S", 0)
     api = Api()
-    await node_drain._evict(cast("Any", api), POD)
+    await node_drain._evict(OPERATOR, cast("Any", api), POD)
     assert api.attempts == 3
     said = capsys.readouterr()
     assert said.out == "evicting pod shop/web-1\n"
@@ -89,7 +91,7 @@ def test_only_a_hung_or_partitioned_node_blocks_a_drain(
 ) -> None:
     FileStore(tmp_path).change(lambda _: (cut,) if cut else ())
     status = status_of(tmp_path, node("a", fault), node("b"))
-    assert bool(node_drain._why_unreachable(status, "a")) == is_unreachable
+    assert bool(node_drain._why_unreachable(OPERATOR, status, "a")) == is_unreachable
     assert node_drain._is_dead(status, "a") == (fault in ("crash", "poweroff"))
 
 
@@ -141,10 +143,10 @@ async def test_adding_nodes_names_a_full_disk_and_what_remains(
         return ["disk full"] if len(supervisor.names) >= full_with_nodes else []
 
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
-    monkeypatch.setattr(nodes, "FAULT_POLL_S", 0)
-    monkeypatch.setattr(nodes, "fetch_status", fetch_status)
-    monkeypatch.setattr(nodes, "supervisor_of", lambda _: supervisor)
-    monkeypatch.setattr(health, "_etcd_faults", etcd_faults)
+    monkeypatch.setattr(scaling, "FAULT_POLL_S", 0)
+    monkeypatch.setattr(operator, "fetch_status", fetch_status)
+    monkeypatch.setattr(operator, "supervisor_of", lambda _: supervisor)
+    monkeypatch.setattr(storage_health, "etcd_faults", etcd_faults)
     with pytest.raises(PodwireError, match=message):
-        await nodes._add(argparse.Namespace(nodes=wanted, ip="", machine=None, rack=""))
+        await scaling.add_nodes(OPERATOR, await OPERATOR.status(), wanted or [""])
     assert supervisor.names[1:] == added

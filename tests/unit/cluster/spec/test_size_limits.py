@@ -12,7 +12,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, make_plan
 from podwire.emulator.cluster.supervisor import membership
-from podwire.emulator.cluster.supervisor.node_changes import NodeChanges
+from podwire.emulator.cluster.supervisor.laptop import plan_laptop
+from podwire.emulator.cluster.supervisor.node_changes import ProcessChanges
 from podwire.emulator.host.sockets.control import Call
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ async def test_a_node_that_the_certificate_does_not_name_is_rejected(tmp_path: P
         laptop=None, plan=make_plan(load_spec("nodes: 1"), tmp_path, 7), was_up=True
     )
     supervisor.components = {}
-    add = NodeChanges(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
+    add = ProcessChanges(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
     for _ in range(MAX_ADDED):
         supervisor.plan = membership.add_node(supervisor.plan, "", "")
     with pytest.raises(UsageError, match=r"at most 64 nodes.*'podwire stop' and 'podwire start'"):
@@ -46,8 +47,8 @@ async def test_no_node_is_added_if_a_later_one_is_rejected(
     tmp_path: Path, following: list[str]
 ) -> None:
     plan = make_plan(load_spec("nodes: 1"), tmp_path, 7)
-    supervisor = SimpleNamespace(laptop=None, plan=plan, was_up=True, components={"laptop": None})
-    add = NodeChanges(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
+    supervisor = SimpleNamespace(laptop=plan_laptop(plan), plan=plan, was_up=True)
+    add = ProcessChanges(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
     with pytest.raises(UsageError):
         await add(Call("add_node", {"node": "first", "ip": "", "following": following}))
     assert supervisor.plan is plan

@@ -4,37 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cli.lifecycle.health import write_fault
-from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.node_volumes import NodeVolume, describe_volume, mark_volumes
-from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
+from podwire.emulator.cluster.client.operator import FAULT_POLL_S
+from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.cluster.faults.disruptions import evict, pods_to_drain
 from podwire.emulator.cluster.faults.planner import host_of
 from podwire.emulator.host.watched_process import is_suspended
-from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NODES, PODS
-from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.faults import ProcessFault, machine, machine_links
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.host.control.supervisor import SupervisorClient
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
 
 # Evicted pods have their own grace period, 30 s by default.
 DRAIN_TIMEOUT_S: Final = 120.0
 POLL_S: Final = 0.2
-# How often a command that waits checks for a new fault; a large cluster's status is costly.
-FAULT_POLL_S: Final = 1.0
 
 
 class Removal:
@@ -42,6 +38,7 @@ class Removal:
 
     def __init__(
         self,
+        operator: Operator,
         status: ClusterStatus,
         client: RestClient,
         supervisor: SupervisorClient,
@@ -49,6 +46,7 @@ class Removal:
         force: bool,
     ) -> None:
         self.supervisor = supervisor
+        self._operator = operator
         self._status = status
         self._client = client
         self._force = force
@@ -59,20 +57,20 @@ class Removal:
     @classmethod
     @contextlib.asynccontextmanager
     async def begin(
-        cls, status: ClusterStatus, names: Sequence[str], *, force: bool
+        cls, operator: Operator, status: ClusterStatus, names: Sequence[str], *, force: bool
     ) -> AsyncIterator[Removal]:
         """Connect; raises PodwireError, and changes nothing, if a node cannot be drained."""
         check_api_server(status, writes=True)
-        config = KubeConfig.from_file(status["kubeconfig"])
-        async with RestClient(config) as client, supervisor_of(status) as supervisor:
-            removal = cls(status, client, supervisor, force=force)
+        async with operator.api(status) as client, operator.supervisor(status) as supervisor:
+            removal = cls(operator, status, client, supervisor, force=force)
             drained = [] if force else [name for name in names if removal._node_name(name)]
-            if drained and (fault := await write_fault(status)):
+            if drained and (fault := await operator.write_fault(status)):
                 raise PodwireError(f"{fault}; no node was removed")
             for name in drained:
-                fault = _why_unreachable(status, name)
+                fault = _why_unreachable(operator, status, name)
                 if fault and await pods_to_drain(client, removal._node_name(name)):
-                    raise PodwireError(f"{_cannot_drain(name, fault)}; no node was removed")
+                    reason = _cannot_drain(operator, name, fault)
+                    raise PodwireError(f"{reason}; no node was removed")
             yield removal
 
     def _node_name(self, name: str) -> str:
@@ -94,7 +92,7 @@ class Removal:
         if not (node := self._node_name(name)):
             return []
         if not self._force:
-            self._unconfirmed[name] = await _drain(self._client, self.supervisor, name, node)
+            self._unconfirmed[name] = await _drain(self._operator, self._client, name, node)
         self._volumes[name] = await mark_volumes(self._client, node, self._root(name))
         return [volume.path for volume in self._volumes[name]]
 
@@ -103,8 +101,8 @@ class Removal:
         root = self._root(name)
         for volume in self._volumes.pop(name, ()):
             if root is not None or volume.needs_node:
-                warning = describe_volume(volume, name, root)
-                print(f"warning: {warning}", file=sys.stderr)
+                remedy = self._operator.how_to("add", name)
+                self._operator.warn(describe_volume(volume, name, root, remedy))
         for pod in self._unconfirmed.pop(name, ()):
             await _delete_stopped(self._client, pod)
         try:
@@ -113,7 +111,7 @@ class Removal:
         except ApiError as error:
             if not error.is_not_found:
                 raise
-        print(f"{name} left")
+        self._operator.report(f"{name} left")
 
 
 def _is_dead(status: ClusterStatus, name: str) -> bool:
@@ -125,7 +123,7 @@ def _is_dead(status: ClusterStatus, name: str) -> bool:
     )
 
 
-def _why_unreachable(status: ClusterStatus, name: str) -> str:
+def _why_unreachable(operator: Operator, status: ClusterStatus, name: str) -> str:
     """Why a node whose pods may still run cannot report to the API server; "" if it can."""
     node = next((each for each in status["nodes"] if each["name"] == name), None)
     if node is None or _is_dead(status, name):
@@ -136,17 +134,17 @@ def _why_unreachable(status: ClusterStatus, name: str) -> str:
     if (pid := node["pid"]) and not node["pause_s"] and is_suspended(pid):
         return f"its process is suspended; 'kill -CONT {pid}' resumes it"
     node_end, server = machine(name), machine(host_of(status, "controlplane"))
-    for link in machine_links(injector_of(status).faults()) if server != node_end else ():
+    for link in machine_links(operator.faults(status)) if server != node_end else ():
         is_crossed = link.affects(node_end, server) or link.affects(server, node_end)
         if is_crossed and link.impairment.loss == 100:
             return f"{link}; '{suggest('heal', str(link.near[0]))}' restores it"
     return ""
 
 
-def _cannot_drain(name: str, fault: str) -> str:
+def _cannot_drain(operator: Operator, name: str, fault: str) -> str:
     return (
-        f"{name} cannot confirm the eviction of its pods: {fault}, or use --force to remove the "
-        "node with its pods"
+        f"{name} cannot confirm the eviction of its pods: {fault}, or use {operator.force_option} "
+        "to remove the node with its pods"
     )
 
 
@@ -161,9 +159,7 @@ async def _cordon(client: RestClient, node: str) -> bool:
     return True
 
 
-async def _drain(
-    client: RestClient, supervisor: SupervisorClient, name: str, node: str
-) -> list[Object]:
+async def _drain(operator: Operator, client: RestClient, name: str, node: str) -> list[Object]:
     """Cordon the Kubernetes node ``node`` and evict its pods, as ``kubectl drain`` does.
 
     Returns the evicted pods that remain because the node is dead and cannot confirm their end.
@@ -176,7 +172,7 @@ async def _drain(
     try:
         async with asyncio.timeout(DRAIN_TIMEOUT_S):
             for pod in pods:
-                await _evict(client, pod)
+                await _evict(operator, client, pod)
             uids = {pod["metadata"]["uid"] for pod in pods}
             check_at = clock()
             while left := [
@@ -184,16 +180,16 @@ async def _drain(
             ]:
                 if clock() >= check_at:
                     check_at = clock() + FAULT_POLL_S
-                    status = await supervisor.status()
+                    status = await operator.status()
                     if _is_dead(status, name):
                         return left
-                    if fault := _why_unreachable(status, name):
-                        raise PodwireError(f"{_cannot_drain(name, fault)}; {remains}")
+                    if fault := _why_unreachable(operator, status, name):
+                        raise PodwireError(f"{_cannot_drain(operator, name, fault)}; {remains}")
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
         raise PodwireError(
-            f"{name}: its pods were not evicted within {DRAIN_TIMEOUT_S:.0f} s; use --force to "
-            f"remove the node with its pods; {remains}"
+            f"{name}: its pods were not evicted within {DRAIN_TIMEOUT_S:.0f} s; use "
+            f"{operator.force_option} to remove the node with its pods; {remains}"
         ) from None
     return []
 
@@ -210,12 +206,12 @@ async def _delete_stopped(client: RestClient, pod: Object) -> None:
             raise
 
 
-async def _evict(client: RestClient, pod: Object) -> None:
+async def _evict(operator: Operator, client: RestClient, pod: Object) -> None:
     """Ask again while a disruption budget forbids it."""
-    print(f"evicting pod {pod['metadata']['namespace']}/{pod['metadata']['name']}", flush=True)
+    operator.report(f"evicting pod {pod['metadata']['namespace']}/{pod['metadata']['name']}")
     reported = False
     while rejection := await evict(client, pod):
         if not reported:
             reported = True
-            print(f"waiting: {rejection} (--force does not wait)", file=sys.stderr)
+            operator.report_wait(f"{rejection} ({operator.force_option} does not wait)")
         await asyncio.sleep(POLL_S)
