@@ -51,8 +51,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.etcd.core.access import EtcdAccess
 
-# An external etcd answers in milliseconds, or within a second from the other side of the world.
-ETCD_TIMEOUT_S: Final = 4.0
 # The module that makes certificates.
 AUTHORITY: Final = "podwire.emulator.cluster.state.authority"
 
@@ -332,19 +330,11 @@ async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:
     """Raise UsageError unless the external etcd answers and accepts our credentials."""
     from podwire.etcd.client import EtcdClient, EtcdError
 
-    problem = f"no response within {ETCD_TIMEOUT_S:.0f} s"
     try:
-        async with (
-            asyncio.timeout(ETCD_TIMEOUT_S),
-            EtcdClient(endpoints, access=access, timeout_s=ETCD_TIMEOUT_S / 2) as client,
-        ):
+        async with EtcdClient(endpoints, access=access) as client:
             await client.get(b"/registry/")
-            return
     except EtcdError as error:
-        problem = error.message
-    except TimeoutError:
-        pass
-    raise UsageError(f"etcd at {','.join(endpoints)} cannot be used: {problem}")
+        raise UsageError(f"etcd at {','.join(endpoints)} cannot be used: {error.message}") from None
 
 
 async def _lock_etcd(plan: ClusterPlan) -> None:

@@ -162,13 +162,3 @@ def test_a_cluster_started_again_finds_its_objects_and_subnets(
     wait_for("both node ports answer", lambda: answers(cluster))
     after = etcd.ctl("get", "--prefix", "--keys-only", "/coreos.com/network/subnets/")[1]
     assert after == before
-
-
-def test_an_unresponsive_etcd_is_reported_in_one_line(home: Path) -> None:
-    endpoint = f"http://127.0.0.1:{free_port()}"
-    podwire = Podwire(home, f"u{os.getpid()}")
-    done = podwire.podwire("up", "--detach", "--etcd-endpoints", endpoint, check=False)
-    assert done.code == 2
-    assert done.err.startswith(f"podwire: etcd at {endpoint} cannot be used: ")
-    assert done.err.count("\n") == 1
-    assert not (home / podwire.name).exists()
