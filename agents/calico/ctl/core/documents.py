@@ -9,19 +9,31 @@ from podwire.agents.calico.resources.kinds import API_VERSION, KINDS
 from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import repeated_key, syntax_error
-from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.kube.manifests.collector import new_budget
 from podwire.emulator.kube.manifests.cursor import ManifestError, TooLargeError
 from podwire.emulator.kube.manifests.reader import Reader
+from podwire.emulator.kube.manifests.scalars import json_key
 from podwire.emulator.kube.manifests.writer.documents import CALICOCTL, write_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.calico.resources.known_fields import Path
 
 # Cluster-specific metadata that ``get --export`` leaves out.
 _OF_ONE_CLUSTER = ("namespace", "uid", "resourceVersion", "creationTimestamp")
+# The fields whose value is a string that the user chooses, or a list of such strings.
+_TEXT_FIELDS = frozenset(
+    (
+        *("name", "names", "namespace", "key"),
+        *("tier", "profiles", "filters", "communities", "serviceAccountName"),
+        *("node", "nodeName", "orchestrator", "workload", "pod", "containerID", "endpoint"),
+        *("interface", "interfaceName", "ignoredInterfaces"),
+    )
+)
+_TEXT_MAPS = ("labels", "labelsToApply", "annotations")
 
 
 def read_documents(text: str, warn: Callable[[str], None]) -> list[Resource]:
@@ -40,10 +52,10 @@ def read_documents(text: str, warn: Callable[[str], None]) -> list[Resource]:
         raise UsageError(f"yaml: {problem}")
     for place, warning in reader.warnings.found:
         warn(f"{place}: {warning}")
-    return [_checked(value, f"document {number}") for value, number in found]
+    return [_checked(value, f"document {number}", warn) for value, number in found]
 
 
-def _checked(value: Any, where: str) -> Resource:
+def _checked(value: Any, where: str, warn: Callable[[str], None]) -> Resource:
     if not isinstance(value, dict):
         raise UsageError(f"{where}: expected a resource, found {type(value).__name__}")
     kind = value.get("kind")
@@ -52,13 +64,32 @@ def _checked(value: Any, where: str) -> Resource:
     version = value.get("apiVersion")
     if version != API_VERSION or kind not in KINDS:
         raise UsageError(f"{where}: Unknown resource type ({kind}) and/or version ({version})")
-    for field in ("name", "namespace"):
-        if isinstance(dig(value, "metadata", field), bool):
-            raise UsageError(
-                f"{where}: metadata.{field} must be a string, not a boolean; put it in quotes"
-            )
-    check_fields(value, where)
-    return value
+    resource: Resource = _with_strings(value, (), lambda warning: warn(f"{where}: {warning}"))
+    check_fields(resource, where)
+    return resource
+
+
+def _with_strings(value: Any, path: Path, warn: Callable[[str], None]) -> Any:
+    """Convert booleans and numbers where a name or a label is expected, which kubectl does not.
+
+    Source: projectcalico/go-yaml-wrapper yaml.go, ``convertToJSONableObject``.
+    """
+    if isinstance(value, dict):
+        return {key: _with_strings(each, (*path, key), warn) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_with_strings(each, (*path, index), warn) for index, each in enumerate(value)]
+    if not isinstance(value, bool | int | float) or not _is_text(path):
+        return value
+    text = json_key(value)
+    if isinstance(value, bool):
+        warn(f'{dotted(path)} is a boolean and becomes "{text}"; quote it to keep its spelling')
+    return text
+
+
+def _is_text(path: Path) -> bool:
+    """Return whether a path leads to a string that the user chooses."""
+    keys = [each for each in path if isinstance(each, str)]
+    return keys[-1] in _TEXT_FIELDS or (len(keys) > 1 and keys[-2] in _TEXT_MAPS)
 
 
 def check_fields(resource: Resource, where: str) -> None:

@@ -742,3 +742,22 @@ async def test_files_are_read_as_by_kubectl_but_without_repeated_keys() -> None:
     assert "natOutgoing: true" in await terminal.ok("get", "ippool", "extra", "-o", "yaml")
     terminal.files["pool"] = POOL + POOL.replace("extra", "other")
     assert "already set in map" in await terminal.fails("apply", "-f", "pool")
+
+
+async def test_unquoted_booleans_and_numbers_in_names_and_labels_become_strings() -> None:
+    terminal = Terminal()
+    terminal.files["policy"] = """
+apiVersion: projectcalico.org/v3
+kind: GlobalNetworkPolicy
+metadata: {name: n, labels: {a: y, b: 'y', rack: 1}}
+spec:
+  order: 1
+  ingress: [{action: Allow, source: {serviceAccounts: {names: [x, y]}}}]
+"""
+    await terminal.ok("apply", "-f", "policy")
+    assert 'document 1: metadata.labels.a is a boolean and becomes "true"' in terminal.err
+    assert terminal.err.count("Warning: policy: ") == 3
+    policy = yaml.safe_load(await terminal.ok("get", "gnp", "false", "-o", "yaml"))
+    assert policy["metadata"]["labels"].items() >= {"a": "true", "b": "y", "rack": "1"}.items()
+    assert policy["spec"]["order"] == 1
+    assert policy["spec"]["ingress"][0]["source"]["serviceAccounts"] == {"names": ["x", "true"]}
