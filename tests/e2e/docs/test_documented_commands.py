@@ -29,15 +29,6 @@ INCIDENTS: Final = "docs/incidents.md"
 REACH: Final = "docs/reach.md"
 # Of these pages, only the section "An example" is run.
 TOPICS: Final = ("flannel", "calico", "weave", "services", "network-policies")
-# Counters that vary, so that the page cannot show them, but that must not be 0.
-EVIDENCE: Final = {
-    INCIDENTS: (
-        r"missed +mcast\s+\d+ +\d+ +0 +[1-9]",
-        r"\n +[1-9]\d* +\S+ DROP .* icmptype 3 code 4",
-        r"pkt \(dropped [1-9]",
-        r"invalid=[1-9]\d* insert=0 .*\n(?:.*\n){1,3}100000",
-    )
-}
 # Every other command is run.  Each of these names the test that covers it, or the reason.
 NOT_RUN: Final = {
     "python3 -m venv ~/.venvs/podwire": "tests/e2e/packaging/test_installing.py",
@@ -119,23 +110,20 @@ def follow(page: Page, kubectl: str, shell: Shell) -> str:
     return transcript
 
 
-@pytest.mark.thorough("docs/incidents.md-*")
 @pytest.mark.parametrize(
-    ("page", "kubectl"),
-    [
-        (GETTING_STARTED, "stock"),
-        (README, "built-in"),
-        (REACH, "built-in"),
-        # It shows how long lookups take.
-        pytest.param(INCIDENTS, "stock", marks=pytest.mark.serial),
-    ],
+    ("page", "kubectl"), [(GETTING_STARTED, "stock"), (README, "built-in"), (REACH, "built-in")]
 )
 def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: Shell) -> None:
-    transcript = follow(read(page), kubectl, shell)
-    for pattern in EVIDENCE.get(page, ()):
-        assert re.search(pattern, transcript), f"{pattern}\n{transcript}"
-    subcommand = {INCIDENTS: "incident", REACH: "reach"}.get(page, "trace")
-    assert f"$ podwire {subcommand}" in transcript
+    subcommand = "reach" if page == REACH else "trace"
+    assert f"$ podwire {subcommand}" in follow(read(page), kubectl, shell)
+
+
+@pytest.mark.thorough(
+    repeats="tests/sim/cluster/test_incidents_page.py::test_the_commands_do_what_the_page_shows"
+)
+@pytest.mark.serial  # The page shows how long lookups take.
+def test_the_incidents_also_occur_in_real_time(shell: Shell) -> None:
+    assert "$ podwire incident" in follow(read(INCIDENTS), "stock", shell)
 
 
 @pytest.mark.parametrize("topic", TOPICS)
