@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from tests.support import builders
+
 Object = dict[str, Any]
 
 NODES: Final = ("node-0", "node-1", "node-2")
@@ -112,9 +114,8 @@ def vault_policy(admitted: str) -> Object:
 
 
 def service(name: str, namespace: str = "", **spec: Any) -> Object:
-    ports = [{"port": 80, "targetPort": SERVER_PORT}]
-    defaults = {"selector": {"app": name}, "ports": ports, "ipFamilyPolicy": "PreferDualStack"}
-    return manifest("v1", "Service", name, defaults | spec, namespace)
+    spec = {"ipFamilyPolicy": "PreferDualStack"} | spec
+    return builders.service(name, namespace=namespace, target_port=SERVER_PORT, **spec)
 
 
 def ingress(name: str, host: str, backend: str, path: str = "/") -> Object:

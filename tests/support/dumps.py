@@ -6,6 +6,7 @@ from typing import Any
 
 from podwire.emulator.reach.blueprint.plan import Blueprint, plan
 from podwire.emulator.reach.inputs.reader import read
+from tests.support import builders
 
 Object = dict[str, Any]
 VERSIONS = {
@@ -38,8 +39,9 @@ def node(name: str, ip: str, **labels: str) -> Object:
 
 def pod(name: str, on: str, ip: str, labels: Object, owner: str = "", **spec: Any) -> Object:
     """A running pod; ``owner`` is ``KIND/NAME``."""
-    status = {"phase": "Running", "podIP": ip}
-    made = obj("Pod", name, labels, spec=pod_spec(nodeName=on) | spec, status=status)
+    namespace, _, name = name.rpartition("/")
+    made = builders.pod(name, on, namespace=namespace, labels=labels, **spec)
+    made["status"] = {"phase": "Running", "podIP": ip}
     if owner:
         kind, owner_name = owner.split("/")
         reference = {"kind": kind, "name": owner_name, "uid": "1", "controller": True}
@@ -60,7 +62,9 @@ def workload(kind: str, name: str, spec: Object | None = None, **fields: Any) ->
 
 
 def service(name: str, selector: Object | None, *ports: Object, **spec: Any) -> Object:
-    return obj("Service", name, spec={"selector": selector or {}, "ports": list(ports), **spec})
+    namespace, _, name = name.rpartition("/")
+    spec = {"selector": selector or {}, "ports": list(ports)} | spec
+    return builders.service(name, namespace=namespace, **spec)
 
 
 def api_server(cluster_ip: str, ip: str, port: int) -> list[Object]:

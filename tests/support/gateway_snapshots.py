@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.kube.gateway.attachment import attach
 from podwire.emulator.kube.gateway.kinds import GATEWAYS
 from podwire.emulator.kube.gateway.references import GatewaySnapshot
+from tests.support import builders
 from tests.support.gateways import Object, listener, resource
 
 if TYPE_CHECKING:
@@ -46,7 +47,9 @@ def https(name: str, port: int = 443, *, secret: str = SECRET, **more: Any) -> O
 
 def service(key: str, *ports: Object, **spec: Any) -> Object:
     """Return a Service, by default with port 80."""
-    return resource("Service", key, ports=[*ports] or [{"port": 80}], **spec)
+    namespace, _, name = key.rpartition("/")
+    spec = {"selector": {}, "ports": [*ports] or [{"port": 80}]} | spec
+    return builders.service(name, namespace=namespace or "default", **spec)
 
 
 def endpoint_slice(key: str, *endpoints: str | Object, ports: Any = ({"port": 3000},)) -> Object:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
+from tests.support import builders
+
 Object = dict[str, Any]
 DNS = {
     "to": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}],
@@ -35,10 +37,8 @@ def deployment(
 
 
 def service(name: str, port: int | Object, target: int | str = 0, **spec: Any) -> Object:
-    namespace = spec.pop("namespace", "shop")
     own = port if isinstance(port, dict) else {"port": port, "targetPort": target or port}
-    spec = {"selector": {"app": name}, "ports": [own], **spec}
-    return obj("v1", "Service", name, namespace, spec=spec)
+    return builders.service(name, **{"namespace": "shop", "ports": [own]} | spec)
 
 
 def apps(*names: str) -> list[Object]:

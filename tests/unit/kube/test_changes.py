@@ -12,13 +12,9 @@ from podwire.emulator.kube.changes.commands import commands_for
 from podwire.emulator.kube.changes.differences import MAX_VALUE_CHARACTERS, Difference
 from podwire.emulator.kube.changes.merge import merged
 from podwire.emulator.kube.changes.undo import candidates, joined, whole_undo
+from tests.support.builders import service
 
 Object = dict[str, Any]
-
-
-def service(name: str = "web", metadata: Object | None = None, **spec: Any) -> Object:
-    metadata = {"name": name, "namespace": "shop", **(metadata or {})}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
 
 
 def record(before: Object | None, after: Object | None, *, is_partial: bool = False) -> Any:
@@ -58,18 +54,18 @@ def test_a_deletion_and_the_next_creation_are_one_update() -> None:
 def test_the_newest_change_comes_first_and_its_parts_before_the_whole() -> None:
     first, second, third = service(a=1), service(a=2), service(a=2, b=1, c=1)
     changes = [record(first, second), record(second, third)]
-    results = [undo.result["spec"] for undo in candidates(changes, lambda _: third)]
-    assert results == [{"a": 2, "c": 1}, {"a": 2, "b": 1}, {"a": 2}, {"a": 1, "b": 1, "c": 1}]
+    results = [undo.result for undo in candidates(changes, lambda _: third)]
+    assert results == [service(a=2, c=1), service(a=2, b=1), second, service(a=1, b=1, c=1)]
 
 
 def test_a_service_s_type_and_node_ports_are_undone_together() -> None:
     old = service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     new = service(type="ClusterIP", ports=[{"port": 81}])
-    results = [undo.result["spec"] for undo in candidates([record(old, new)], lambda _: new)]
+    results = [undo.result for undo in candidates([record(old, new)], lambda _: new)]
     assert results == [
-        {"type": "NodePort", "ports": [{"port": 81, "nodePort": 30080}]},
-        {"type": "ClusterIP", "ports": [{"port": 80}]},
-        old["spec"],
+        service(type="ClusterIP", port=80),
+        service(type="NodePort", port=81, node_port=30080),
+        old,
     ]
 
 
@@ -77,10 +73,6 @@ def test_a_change_whose_values_are_unknown_has_no_undo_unless_it_is_a_creation()
     old, new = service(a=1), service(a=2)
     assert whole_undo(record(old, new, is_partial=True), new) is None
     assert whole_undo(record(None, new, is_partial=True), new).result is None
-
-
-def labeled(**labels: str) -> Object:
-    return service(metadata={"labels": labels} if labels else None)
 
 
 @pytest.mark.parametrize(
@@ -93,12 +85,18 @@ def labeled(**labels: str) -> Object:
             service(clusterIP="10.0.0.1"),
             ["delete service/web", "create"],
         ),
-        (labeled(a="1"), labeled(), ["label service/web a=1"]),
-        (labeled(a="1"), labeled(a="2", b="3"), ["label service/web --overwrite a=1 b-"]),
+        (service(labels={"a": "1"}), service(), ["label service/web a=1"]),
+        (
+            service(labels={"a": "1"}),
+            service(labels={"a": "2", "b": "3"}),
+            ["label service/web --overwrite a=1 b-"],
+        ),
         (service(a=1), service(a=2), ['patch service/web --type=merge -p {"spec":{"a":1}}']),
     ],
 )
 def test_commands(before: Object | None, after: Object | None, verbs: list[str]) -> None:
+    for each in filter(None, (before, after)):
+        each["metadata"]["namespace"] = "shop"
     found = []
     for command in commands_for(after, before, "node-0"):
         if command[0] == "podwire":
@@ -119,7 +117,7 @@ def test_a_patch_fails_if_its_item_has_moved_since() -> None:
 
 
 def test_a_patch_removes_an_annotation_and_not_the_map() -> None:
-    old, new = service(a=1), service(metadata={"annotations": {"x": "y"}}, a=2)
+    old, new = service(a=1), service(annotations={"x": "y"}, a=2)
     (command,) = commands_for(new, old, "node-0")
     assert json.loads(command[-1]) == {"metadata": {"annotations": {"x": None}}, "spec": {"a": 1}}
 

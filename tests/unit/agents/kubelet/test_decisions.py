@@ -29,7 +29,7 @@ from podwire.agents.kubelet.core.status import build_status, pod_phase, qos_clas
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN
 from podwire.agents.kubelet.core.volumes import VolumeError, build_volumes
 from podwire.emulator.kube.client.config import KubeConfig
-from tests.support.builders import stored_service
+from tests.support.builders import stored_pod, stored_service
 
 CONFIG = KubeletConfig(
     node_name="node-0",
@@ -42,18 +42,8 @@ NOW = 1_700_000_000.0
 
 
 def make_pod(*containers: dict[str, Any], **spec: Any) -> PodSpec:
-    names = containers or ({"name": "web", "image": "nginx"},)
-    return PodSpec.parse(
-        {
-            "metadata": {
-                "uid": "u1",
-                "namespace": "default",
-                "name": "web-0",
-                "labels": {"a": "b"},
-            },
-            "spec": {"containers": list(names), **spec},
-        }
-    )
+    spec["containers"] = [*containers] or [{"name": "web", "image": "nginx"}]
+    return PodSpec.parse(stored_pod("web-0", labels={"a": "b"}, metadata={"uid": "u1"}, **spec))
 
 
 def make_record(pod: PodSpec, **states: State) -> PodRecord:

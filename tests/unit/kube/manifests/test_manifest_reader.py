@@ -18,6 +18,7 @@ from podwire.emulator.kube.manifests.cursor import MAX_WARNINGS, TooLargeError
 from podwire.emulator.kube.manifests.field_lines import line_of
 from podwire.emulator.kube.manifests.reader import Reader
 from podwire.emulator.testing.objects import read_manifest
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,10 +27,6 @@ if TYPE_CHECKING:
 HEAD = "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\n"
 # JSON escapes it as a surrogate pair, which YAML rejects.
 EMOJI = json.dumps({"a": "😀"})
-
-
-def pod(name: str, **fields: Any) -> dict[str, Any]:
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, **fields}
 
 
 def listed(items: list[Any], kind: str = "List") -> dict[str, Any]:
@@ -55,7 +52,8 @@ both_formats = pytest.mark.parametrize("write", [to_yaml, to_json])
 
 @both_formats
 def test_nested_and_typed_lists_keep_their_order(write: Callable[[Any], str]) -> None:
-    typed = listed([{"metadata": {"name": "b"}}, pod("c")], "PodList")
+    untyped = {field: pod("b")[field] for field in ("metadata", "spec")}
+    typed = listed([untyped, pod("c")], "PodList")
     document = listed([pod("a"), typed, listed([listed([]), pod("d")]), None])
     expected = [pod(name) for name in "abcd"]
     assert read(write(document)) == (expected, [])
@@ -65,7 +63,7 @@ def test_nested_and_typed_lists_keep_their_order(write: Callable[[Any], str]) ->
 
 @both_formats
 def test_a_custom_resource_may_have_a_field_named_items(write: Callable[[Any], str]) -> None:
-    resource = pod("a", kind="AllowList", items=["x", {"items": [1]}, [2], {}])
+    resource = pod("a") | {"kind": "AllowList", "items": ["x", {"items": [1]}, [2], {}]}
     assert read(write(resource)) == ([resource], [])
     assert read_manifest(resource) == [resource]
 
@@ -87,7 +85,7 @@ def test_a_list_that_stops_being_json_yields_each_item_once() -> None:
 
 def test_a_json_value_may_end_anywhere_in_a_window(monkeypatch: pytest.MonkeyPatch) -> None:
     # YAML rejects the escaped surrogates, so it cannot stand in for the JSON decoder.
-    obj = pod("a", spec=[12345.678, '😀\\"', True, None, {"k": -1e-7}] * 4, number=10**70)
+    obj = pod("a") | {"spec": [12345.678, '😀\\"', True, None, {"k": -1e-7}] * 4, "number": 10**70}
     for length in range(1, 80):
         monkeypatch.setattr(json_cursor, "_FIRST_WINDOW", length)
         assert read(json.dumps(obj)) == ([obj], [])
@@ -125,7 +123,7 @@ def test_warnings_are_limited_and_need_a_lost_value() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (to_yaml(listed([pod("a")])) * 2, 'line 10, column 1: a list has the key "items" twice'),
+        (to_yaml(listed([pod("a")])) * 2, 'line 16, column 1: a list has the key "items" twice'),
         (HEAD + "v: .inf", "line 4, column 4: invalid YAML: JSON has no infinite"),
         (HEAD + "v: \ud800", "line 4, column 4: YAML allows no"),
         (HEAD.replace("name: a", "name: y"), "line 1, column 1: metadata.name must be a string"),
@@ -180,7 +178,7 @@ def test_a_large_object_is_rejected_before_it_is_read(
 def test_the_limits_of_an_object_apply_to_each_item(
     write: Callable[[Any], str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(yaml_limits, "MAX_OBJECT_VALUES", 20)
+    monkeypatch.setattr(yaml_limits, "MAX_OBJECT_VALUES", 30)
     pods = [pod(str(number)) for number in range(30)]
     assert read(write(listed(pods)))[0] == pods
     assert read(write([listed(pods[:15]), listed(pods[15:])]))[0] == pods
@@ -212,5 +210,5 @@ def test_the_files_of_a_directory_have_common_limits(tmp_path: Path) -> None:
 def test_the_python_api_reads_json_streams_in_utf16_and_warns(tmp_path: Path) -> None:
     text = to_json(pod("a")) + to_json(pod("b")).replace("{", '{"kind": "Node",', 1)
     (tmp_path / "pods.json").write_bytes(text.replace("\n", "\r\n").encode("utf-16"))
-    with pytest.warns(RuntimeWarning, match='pods.json: line 9, .*the key "kind" has two'):
+    with pytest.warns(RuntimeWarning, match='pods.json: line 20, .*the key "kind" has two'):
         assert read_manifest(tmp_path / "pods.json") == [pod("a"), pod("b")]

@@ -14,6 +14,7 @@ from podwire.agents.controllers.statefulset.core import (
     plan_pods,
     set_status,
 )
+from tests.support.builders import running_pod
 
 Object = dict[str, Any]
 NEW, OLD = "web-new", "web-old"
@@ -37,11 +38,10 @@ def stateful_set(replicas: int = 3, **spec: Any) -> Object:
     }
 
 
-def pod(ordinal: int, *, ready: bool = True, revision: str = NEW, **meta: Any) -> Object:
-    made = make_pod(stateful_set(), ordinal, {}, revision)
-    made["metadata"] |= meta
-    condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": None}
-    return made | {"status": {"phase": "Running", "conditions": [condition]}}
+def replica(ordinal: int, *, ready: bool = True, revision: str = NEW, **meta: Any) -> Object:
+    """Return a running pod with the name and labels that the controller gives it."""
+    metadata = make_pod(stateful_set(), ordinal, {}, revision)["metadata"]
+    return running_pod(ready=ready, metadata=metadata | meta)
 
 
 def steps(owner: Object, *pods: Object) -> tuple[list[int], list[str]]:
@@ -52,38 +52,38 @@ def steps(owner: Object, *pods: Object) -> tuple[list[int], list[str]]:
 def test_pods_are_created_in_order_once_their_predecessors_are_ready() -> None:
     owner = stateful_set()
     assert steps(owner) == ([0], [])
-    assert steps(owner, pod(0, ready=False)) == ([], [])
-    assert steps(owner, pod(0)) == ([1], [])
-    assert steps(owner, pod(0), pod(2)) == ([1], [])
-    assert steps(owner, pod(0), pod(1), pod(2)) == ([], [])
-    assert steps(stateful_set(2, ordinals={"start": 5}), pod(5)) == ([6], [])
+    assert steps(owner, replica(0, ready=False)) == ([], [])
+    assert steps(owner, replica(0)) == ([1], [])
+    assert steps(owner, replica(0), replica(2)) == ([1], [])
+    assert steps(owner, replica(0), replica(1), replica(2)) == ([], [])
+    assert steps(stateful_set(2, ordinals={"start": 5}), replica(5)) == ([6], [])
 
 
 def test_parallel_pods_are_created_and_deleted_concurrently() -> None:
     parallel = {"podManagementPolicy": "Parallel"}
-    assert steps(stateful_set(**parallel), pod(1, ready=False)) == ([0, 2], [])
-    assert steps(stateful_set(0, **parallel), pod(0), pod(1)) == ([], ["web-1", "web-0"])
+    assert steps(stateful_set(**parallel), replica(1, ready=False)) == ([0, 2], [])
+    assert steps(stateful_set(0, **parallel), replica(0), replica(1)) == ([], ["web-1", "web-0"])
 
 
 def test_excess_pods_are_deleted_one_by_one_from_the_highest() -> None:
     owner = stateful_set(1)
-    assert steps(owner, pod(0), pod(1), pod(2)) == ([], ["web-2"])
-    assert steps(owner, pod(0), pod(1), pod(2, deletionTimestamp="now")) == ([], [])
-    assert steps(owner, pod(0, ready=False), pod(1)) == ([], [])
+    assert steps(owner, replica(0), replica(1), replica(2)) == ([], ["web-2"])
+    assert steps(owner, replica(0), replica(1), replica(2, deletionTimestamp="now")) == ([], [])
+    assert steps(owner, replica(0, ready=False), replica(1)) == ([], [])
 
 
 def test_scaling_down_halts_while_pods_are_not_ready() -> None:
-    owner, first, second = stateful_set(0), pod(0, ready=False), pod(1, ready=False)
-    assert steps(owner, first, second, pod(2, ready=False)) == ([], [])
-    assert steps(owner, first, second, pod(2)) == ([], ["web-2"])
+    owner, first, second = stateful_set(0), replica(0, ready=False), replica(1, ready=False)
+    assert steps(owner, first, second, replica(2, ready=False)) == ([], [])
+    assert steps(owner, first, second, replica(2)) == ([], ["web-2"])
     assert steps(owner, first) == ([], ["web-0"])
-    assert steps(owner, pod(0), second) == ([], ["web-1"])
+    assert steps(owner, replica(0), second) == ([], ["web-1"])
     all_at_once = stateful_set(0, podManagementPolicy="Parallel")
     assert steps(all_at_once, first, second) == ([], ["web-1", "web-0"])
 
 
 def test_failed_pods_are_deleted_and_recreated() -> None:
-    failed = pod(0) | {"status": {"phase": "Failed"}}
+    failed = replica(0) | {"status": {"phase": "Failed"}}
     assert steps(stateful_set(1), failed) == ([], ["web-0"])
 
 
@@ -96,16 +96,16 @@ def test_failed_pods_are_deleted_and_recreated() -> None:
     ],
 )
 def test_old_pods_are_replaced_from_the_highest(strategy: Object, deleted: list[str]) -> None:
-    old = [pod(number, revision=OLD) for number in range(3)]
+    old = [replica(number, revision=OLD) for number in range(3)]
     assert steps(stateful_set(updateStrategy=strategy), *old) == ([], deleted)
 
 
 def test_an_update_waits_for_each_pod_and_stops_at_the_partition() -> None:
     owner = stateful_set(updateStrategy={"rollingUpdate": {"partition": 1}})
-    old = [pod(number, revision=OLD) for number in range(2)]
-    assert steps(owner, *old, pod(2, ready=False)) == ([], [])
-    assert steps(owner, *old, pod(2)) == ([], ["web-1"])
-    assert steps(owner, old[0], pod(1), pod(2)) == ([], [])
+    old = [replica(number, revision=OLD) for number in range(2)]
+    assert steps(owner, *old, replica(2, ready=False)) == ([], [])
+    assert steps(owner, *old, replica(2)) == ([], ["web-1"])
+    assert steps(owner, old[0], replica(1), replica(2)) == ([], [])
 
 
 def test_a_pod_has_its_name_as_hostname_and_its_own_claims() -> None:
@@ -138,11 +138,11 @@ def test_names_of_others_have_no_ordinal() -> None:
 
 def test_the_status_keeps_the_old_revision_until_all_are_updated() -> None:
     owner = stateful_set(2) | {"status": {"currentRevision": OLD}}
-    half = set_status(owner, [pod(0, revision=OLD), pod(1)], NEW, 0.0)
+    half = set_status(owner, [replica(0, revision=OLD), replica(1)], NEW, 0.0)
     assert [half["currentRevision"], half["currentReplicas"], half["updatedReplicas"]] == [
         OLD,
         1,
         1,
     ]
-    done = set_status(owner, [pod(0), pod(1)], NEW, 0.0)
+    done = set_status(owner, [replica(0), replica(1)], NEW, 0.0)
     assert [done["currentRevision"], done["readyReplicas"]] == [NEW, 2]

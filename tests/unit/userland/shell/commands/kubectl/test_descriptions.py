@@ -7,6 +7,7 @@ from typing import Any
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
 from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
+from tests.support.builders import running_pod
 
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 # The blanks that end some lines are written as "_".
@@ -53,7 +54,8 @@ No events.
 """.replace("_\n", " \n")
 
 
-def pod(**changes: Any) -> dict[str, Any]:
+def frontend() -> dict[str, Any]:
+    """Return the pod that the tutorial of 2017 describes."""
     token = "default-token-1zk8w"
     container = {
         "name": "php-redis",
@@ -72,54 +74,40 @@ def pod(**changes: Any) -> dict[str, Any]:
         "state": {"running": {"startedAt": "2017-04-06T14:28:29Z"}},
     }
     types = ("Initialized", "Ready", "ContainersReady", "PodScheduled")
-    found: dict[str, Any] = {
-        "kind": "Pod",
-        "metadata": {
-            "name": "frontend-456680569-fsgp5",
-            "namespace": "default",
-            "labels": {
-                "app": "guestbook",
-                "pod-template-hash": "456680569",
-                "tier": "frontend",
-            },
-            "ownerReferences": [
-                {"kind": "ReplicaSet", "name": "frontend-456680569", "controller": True}
-            ],
-        },
-        "spec": {
-            "nodeName": "172.17.4.201",
-            "priority": 0,
-            "containers": [container],
-            "volumes": [{"name": token, "secret": {"secretName": token}}],
-            "tolerations": [
-                {
-                    "key": "node.kubernetes.io/not-ready",
-                    "operator": "Exists",
-                    "effect": "NoExecute",
-                    "tolerationSeconds": 300,
-                }
-            ],
-        },
-        "status": {
-            "phase": "Running",
+    name = "frontend-456680569"
+    toleration = {
+        "key": "node.kubernetes.io/not-ready",
+        "operator": "Exists",
+        "effect": "NoExecute",
+        "tolerationSeconds": 300,
+    }
+    return running_pod(
+        f"{name}-fsgp5",
+        "172.17.4.201",
+        ip="10.2.59.13",
+        labels={"app": "guestbook", "pod-template-hash": "456680569", "tier": "frontend"},
+        metadata={"ownerReferences": [{"kind": "ReplicaSet", "name": name, "controller": True}]},
+        container=container,
+        priority=0,
+        volumes=[{"name": token, "secret": {"secretName": token}}],
+        tolerations=[toleration],
+        status={
             "hostIP": "172.17.4.201",
-            "podIP": "10.2.59.13",
             "startTime": "2017-04-06T14:28:28Z",
             "qosClass": "Burstable",
             "conditions": [{"type": each, "status": "True"} for each in types],
             "containerStatuses": [status],
         },
-    }
-    return {**found, **changes}
+    )
 
 
 def test_a_pod_in_2017() -> None:
-    text = describe(RELEASES["1.5"], pod(), Related(events=()))
+    text = describe(RELEASES["1.5"], frontend(), Related(events=()))
     assert text.expandtabs() == IN_2017
 
 
 def test_a_pod_in_2018_has_more_lines_and_different_wording() -> None:
-    text = describe(RELEASES["1.11"], pod(), Related(events=()))
+    text = describe(RELEASES["1.11"], frontend(), Related(events=()))
     for line in (
         "Priority:           0\n",
         "PriorityClassName:  <none>\n",
@@ -135,7 +123,7 @@ def test_a_pod_in_2018_has_more_lines_and_different_wording() -> None:
 
 
 def test_a_pod_that_is_being_deleted() -> None:
-    leaving = pod()
+    leaving = frontend()
     leaving["metadata"] |= {
         "deletionTimestamp": "2017-04-06T14:30:00Z",
         "deletionGracePeriodSeconds": 30,
