@@ -86,7 +86,6 @@ class WarmPodwire:
         cwd: str = "",
     ) -> tuple[int, str, str]:
         """Run ``podwire WORDS`` and return its exit code and output, as subprocess.run does."""
-        deadline = time.monotonic() + timeout_s
         streams = [os.pipe() for _ in range(3)]
         (their_in, our_in), (our_out, their_out), (our_err, their_err) = streams
         try:
@@ -103,6 +102,8 @@ class WarmPodwire:
         finally:
             for number in (their_in, their_out, their_err):
                 os.close(number)
+        # The first command has waited for the imports, which do not count toward its limit.
+        deadline = time.monotonic() + timeout_s
         output = None
         try:
             output = _communicate(our_in, our_out, our_err, (stdin or "").encode(), deadline)
