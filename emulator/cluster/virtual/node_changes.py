@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.control import Call
 
 POLL_S: Final = 0.05
+# The time that a process takes to exit, in which its last packets arrive.
+EXIT_S: Final = 0.02
 
 
 class HostChanges(NodeChanges):
@@ -81,6 +83,7 @@ class HostChanges(NodeChanges):
         else:
             await give_back(self._cluster.plan.socket(name), self._site.control)
             await node.terminate(STOP_GRACE_S)
+            await asyncio.sleep(EXIT_S)
 
     def _drop(self, name: str) -> None:
         cluster = self._cluster

@@ -119,6 +119,7 @@ class Fabric:
         if self._hosts.get(host.name) is not host:
             return
         del self._hosts[host.name]
+        host.is_removed = True
         for address in host.addresses:
             del self._by_address[address]
         sockets = self.unix_sockets.items()

@@ -32,6 +32,8 @@ class SimHost:
         # Whether ``Fabric.sent`` counts the connections to and from this host.
         self.is_metered = True
         self._fabric = fabric
+        # Another host may have its name and addresses by now.
+        self.is_removed = False
         # In the order of creation; finished tasks are removed.
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._cancelled: list[asyncio.Task[Any]] = []

@@ -105,7 +105,8 @@ class SimTransport(PeerTable):
                 self._segment.world.fabric.send(self._machine, to, size, item.kind, deliver)
 
     def _deliver(self, to: Address, item: Egress, host: SimHost) -> None:
-        if receiver := self._segment.bound.get(to):
+        # The receiver would learn a removed machine again, at the address of its successor.
+        if not self._machine.is_removed and (receiver := self._segment.bound.get(to)):
             receiver._receive(self._address, item)
 
     def _receive(self, source: Address, item: Egress) -> None:
