@@ -392,7 +392,8 @@ def podwire_shared(
     _assign(request, cluster)
     with _recorded(request, cluster, shared=True):
         yield cluster
-    asyncio.run(snapshot.restore(cluster.name))
+    if asyncio.run(snapshot.restore(cluster.name)):
+        asyncio.run(cluster.topology())  # updates cluster.nodes
 
 
 def _attaches(config: pytest.Config) -> bool:

@@ -69,6 +69,8 @@ class ClusterLifecycle:
         self._is_stopping = False
         self._connection: Connection | None = None
         self._journal = Journal()
+        # The host names and Kubernetes names of the nodes that ``remove_node`` was called for.
+        self._removed_nodes: set[str] = set()
         # The programs of the open ``serve`` blocks, by namespace, pod and node.
         self._served: dict[tuple[str, str, str], Replica] = {}
 

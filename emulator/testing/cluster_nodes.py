@@ -61,6 +61,7 @@ class ClusterNodes(ClusterLifecycle):
         async with self._changing_nodes() as status:
             if (found := self._machines.find(name)) is not None:
                 name = found["name"]
+                self._removed_nodes |= {name, self._machines.node_name(name)}
             await remove_nodes(self._machines.operator(), status, [name], force=force)
         self._journal.add(f"{name} was removed")
 

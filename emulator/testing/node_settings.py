@@ -26,7 +26,7 @@ async def sysctl(
     try:
         yield
     finally:
-        await _output(cluster, node, *restore)
+        await _restore(cluster, node, *restore)
         on_restored()
 
 
@@ -42,8 +42,14 @@ async def mtu(
     try:
         yield
     finally:
-        await _output(cluster, node, *write, before)
+        await _restore(cluster, node, *write, before)
         on_restored()
+
+
+async def _restore(cluster: ClusterObjects, node: str, *argv: str) -> None:
+    """Run the command that restores a setting, unless the node was removed in the meantime."""
+    if node not in cluster._removed_nodes or cluster._machines.find(node) is not None:
+        await _output(cluster, node, *argv)
 
 
 async def _output(cluster: ClusterObjects, node: str, *argv: str) -> str:

@@ -12,7 +12,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.node_volumes import NodeVolume, describe_volume, mark_volumes
 from podwire.emulator.cluster.client.operator import FAULT_POLL_S
 from podwire.emulator.cluster.client.status import check_api_server
-from podwire.emulator.cluster.faults.disruptions import evict, pods_to_drain
+from podwire.emulator.cluster.faults.disruptions import evict, pods_to_drain, set_cordon
 from podwire.emulator.cluster.faults.planner import host_of
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.kube.client.errors import ApiError
@@ -85,7 +85,7 @@ class Removal:
     async def cordon(self, name: str) -> None:
         """Keep a node from getting the pods that are evicted from others."""
         if node := self._node_name(name):
-            await _cordon(self._client, node)
+            await set_cordon(self._client, node, is_cordoned=True)
 
     async def drain(self, name: str) -> list[str]:
         """Evict a node's pods; return the paths of the volumes whose files must stay."""
@@ -148,23 +148,12 @@ def _cannot_drain(operator: Operator, name: str, fault: str) -> str:
     )
 
 
-async def _cordon(client: RestClient, node: str) -> bool:
-    """Return False if the node never registered, or 'kubectl delete node' came first."""
-    try:
-        await client.patch(NODES, "", node, {"spec": {"unschedulable": True}})
-    except ApiError as error:
-        if not error.is_not_found:
-            raise
-        return False
-    return True
-
-
 async def _drain(operator: Operator, client: RestClient, name: str, node: str) -> list[Object]:
     """Cordon the Kubernetes node ``node`` and evict its pods, as ``kubectl drain`` does.
 
     Returns the evicted pods that remain because the node is dead and cannot confirm their end.
     """
-    if not await _cordon(client, node):
+    if not await set_cordon(client, node, is_cordoned=True):
         return []
     pods = await pods_to_drain(client, node)
     remains = f"{name} remains in the cluster, cordoned"

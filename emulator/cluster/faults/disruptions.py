@@ -98,6 +98,17 @@ async def evict(client: RestClient, pod: Pod) -> str:
     return ""
 
 
+async def set_cordon(client: RestClient, node: str, *, is_cordoned: bool) -> bool:
+    """Cordon or uncordon a node; return False if it never registered, or was deleted."""
+    try:
+        await client.patch(NODES, "", node, {"spec": {"unschedulable": is_cordoned or None}})
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        return False
+    return True
+
+
 @contextlib.asynccontextmanager
 async def draining(
     client: RestClient, node: str, is_chosen: Callable[[Pod], bool], on_evict: Callable[[Pod], None]
@@ -119,9 +130,8 @@ async def draining(
 
     async with contextlib.AsyncExitStack() as stack:
         if not (await client.get(NODES, "", node))["spec"].get("unschedulable"):
-            uncordon = {"spec": {"unschedulable": None}}
-            stack.push_async_callback(client.patch, NODES, "", node, uncordon)
-            await client.patch(NODES, "", node, {"spec": {"unschedulable": True}})
+            stack.push_async_callback(set_cordon, client, node, is_cordoned=False)
+            await set_cordon(client, node, is_cordoned=True)
         retrying = asyncio.create_task(retry(await evict_all()), name="drain")
         try:
             yield

@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 import functools
 import time
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import abridged
@@ -37,12 +37,12 @@ from podwire.emulator.testing.attached.ledger import Ledger, exclusive_turn
 from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.recorder import Recorder, RecordingClient
 from podwire.emulator.testing.backends.machines import not_running
-from podwire.emulator.testing.backends.processes import RealTime
+from podwire.emulator.testing.backends.processes import RealTime, run_blocking
 from podwire.emulator.testing.connection import show_warning
 from podwire.emulator.testing.instances.instance import outside_pods
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -50,19 +50,11 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.attached.proxy import Proxy
     from podwire.emulator.testing.observed import Completed
 
-T = TypeVar("T")
-
 # Running clusters in an error, and problems in a warning.
 MAX_NAMED: Final = 10
 # How often the status is fetched while it disagrees with the control sockets.
 REFRESH_S: Final = 1.0
 API_TIMEOUT_S: Final = 10.0
-
-
-def run_blocking(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine from synchronous code, whether or not this thread has an event loop."""
-    with ThreadPoolExecutor(1) as pool:
-        return outside_pods().run(pool.submit, asyncio.run, work).result()
 
 
 async def attachable_status(name: str) -> ClusterStatus:

@@ -6,7 +6,7 @@ import asyncio
 import json
 from abc import abstractmethod
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.real_time import require_real_time
@@ -29,16 +29,28 @@ from podwire.emulator.testing.backends.subcommands import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Coroutine, Sequence
 
     from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.cluster.faults.injector import Injector
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.testing.backends.warm import Running
+
+T = TypeVar("T")
 
 WITH_PARENT: Final = "--with-parent"
 # How long a supervisor may take to end before it is looked what is wrong.
 ENDING_S: Final = 5.0
+
+
+def run_blocking(work: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine from synchronous code, whether or not this thread has an event loop."""
+    from concurrent.futures import ThreadPoolExecutor
+
+    from podwire.emulator.testing.instances.instance import outside_pods
+
+    with ThreadPoolExecutor(1) as pool:
+        return outside_pods().run(pool.submit, asyncio.run, work).result()
 
 
 def _clean_up(directory: ClusterDirectory) -> None:
@@ -79,6 +91,12 @@ class RealTime(Machines):
             self._initial = status
         return status
 
+    def machine(self, name: str) -> ComponentStatus:
+        """See ``Machines``.  A new node can run pods before ``add_node`` returns."""
+        if name and self.find(name) is None:
+            run_blocking(self.status())
+        return super().machine(name)
+
     def operator(self) -> Operator:
         """See ``Machines``."""
         from podwire.emulator.testing.backends.operators import PythonOperator
@@ -99,8 +117,6 @@ class RealTime(Machines):
 
         async def find() -> str:
             name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
-            if name and self.find(name) is None:
-                await self.status()  # the node may have just joined
             return str(self.machine(name or "")["control"])
 
         return RemoteNetwork(find, f"{namespace}/{pod}")

@@ -13,8 +13,9 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.cluster.state.stored import read_record
-from podwire.emulator.testing.attached.backend import attachable_status, run_blocking
+from podwire.emulator.testing.attached.backend import attachable_status
 from podwire.emulator.testing.attached.shape import mismatches
+from podwire.emulator.testing.backends.processes import run_blocking
 from podwire.emulator.testing.cluster import Cluster
 from podwire.emulator.testing.plugin.header import add_header
 

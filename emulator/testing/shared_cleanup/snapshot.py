@@ -21,6 +21,7 @@ from podwire.emulator.testing.conditions import is_ready
 from podwire.emulator.testing.finalizers import is_built_in
 from podwire.emulator.testing.shared_cleanup import changes
 from podwire.emulator.testing.shared_cleanup.inventory import DEFINITIONS, EMPTY
+from podwire.emulator.testing.shared_cleanup.nodes import Place, places_of, restore_nodes
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
@@ -51,6 +52,7 @@ class Snapshot:
 
     def __init__(self) -> None:
         self._before = EMPTY
+        self._nodes: list[Place] = []
         # False from the start of a test until its changes are undone.
         self._is_clean = True
         # The Unix time at which the test began, and the state of the journal's file then.
@@ -73,24 +75,36 @@ class Snapshot:
             status = await fetch_status(cluster)
             async with _reading(status) as refresh:
                 self._before = await refresh(self._before)
+            self._nodes = places_of(status)
             self._began_at, self._journal_stamp = time.time(), _journal_stamp(status)
         self._is_clean = False
 
-    async def restore(self, cluster: str) -> None:
-        """Heal all faults, and undo all changes to objects; raises PodwireError if that fails."""
+    async def restore(self, cluster: str) -> bool:
+        """Heal all faults, and undo all changes; raises PodwireError if that fails.
+
+        Returns whether nodes were added or removed.
+        """
         status = await fetch_status(cluster)
+        has_other_nodes = places_of(status) != self._nodes
         injector = injector_of(status)
         await injector.heal(injector.faults())
         async with _reading(status) as refresh:
             now = await refresh(self._before)
             # Connecting to the API server takes longer than all the rest.
             has_changes = any(changes.compare(self._before.objects, now.objects))
-            if has_changes or _journal_stamp(status) != self._journal_stamp:
+            if has_changes or has_other_nodes or _journal_stamp(status) != self._journal_stamp:
                 async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-                    await _Cleanup(client, self._before.objects).run(refresh, now)
+                    cleanup = _Cleanup(client, self._before.objects)
+                    if has_other_nodes:
+                        await cleanup.remove_gatekeepers(now)
+                        removed = await restore_nodes(cluster, self._nodes)
+                        await cleanup.replace_pods(await refresh(now), removed)
+                        now = await refresh(now)
+                    await cleanup.run(refresh, now)
                     # Neither this test nor its cleanup is a cause of the next one's failure.
                     await forget_changes(client, self._began_at)
         self._is_clean = True
+        return has_other_nodes
 
 
 def _journal_stamp(status: ClusterStatus) -> tuple[int, int] | None:
@@ -127,6 +141,25 @@ class _Cleanup:
         self._writes = collections.Counter[str]()
         self._errors: dict[str, str] = {}
         self._patient_until = asyncio.get_running_loop().time() + FINALIZERS_S
+
+    async def remove_gatekeepers(self, now: Inventory) -> None:
+        """Delete the test's webhooks and policies, which could keep a node from registering."""
+        self._now = now.objects
+        await self._for_each(self._remove, self._gatekeepers(self._changes().added))
+
+    def _gatekeepers(self, keys: Iterable[str]) -> set[str]:
+        return {key for key in keys if changes.is_gatekeeper(self._now[key])}
+
+    async def replace_pods(self, now: Inventory, nodes: set[str]) -> None:
+        """Delete the pods of removed nodes, and have ``run`` wait for all workloads."""
+        self._now = now.objects
+        stranded = {
+            key
+            for key, each in self._now.items()
+            if each.resource.plural == "pods" and each.obj["spec"].get("nodeName") in nodes
+        }
+        await self._for_each(self._remove, stranded)
+        self._writes.update(dict.fromkeys(self._before, 0))
 
     async def run(self, refresh: Refresh, now: Inventory) -> None:
         left: list[str] = []
@@ -169,7 +202,7 @@ class _Cleanup:
             return {key for key in keys if self._stored(key).resource.plural in plurals}
 
         added = {*found.added}
-        if gatekeepers := {key for key in added if changes.is_gatekeeper(self._now[key])}:
+        if gatekeepers := self._gatekeepers(added):
             await self._for_each(self._remove, gatekeepers)
             return
         # Workloads come last, so that their new pods get the original configuration.

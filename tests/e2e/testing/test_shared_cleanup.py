@@ -141,3 +141,25 @@ async def test_all_changes_are_undone(podwire_cluster: Cluster) -> None:
     for name, namespace in REMOVED:
         with pytest.raises(ApiError, match="not found"):
             await cluster.get(name, namespace=namespace)
+
+
+@pytest.mark.podwire(nodes=1, ip_family="dual")
+async def test_added_and_removed_nodes_are_undone(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    snapshot = await Snapshot.take(cluster)
+    await snapshot.update(cluster.name)
+    before = (await cluster.get("node/node-0"))["status"]["addresses"]
+
+    assert await cluster.add_node("extra", ip="172.17.4.77") == "extra"
+    assert "172.17.4.77" in (await cluster.exec("extra", "ip", "address")).stdout
+    async with cluster.poweroff("node-0"):
+        await cluster.remove_node("node-0")
+    assert cluster.nodes == ("extra",)
+    assert await snapshot.restore(cluster.name)
+
+    assert [node.name for node in (await cluster.topology()).of_kind("node")] == ["node-0"]
+    assert cluster.nodes == ("node-0",)
+    assert (await cluster.get("node/node-0"))["status"]["addresses"] == before
+    pods = await cluster.exec("node-0", "kubectl", "get", "pods,nodes", "-A", "-o", "wide")
+    assert "node-0" in pods.stdout
+    assert "extra" not in pods.stdout
