@@ -116,6 +116,8 @@ class NodeConfig:
     is_supervised: bool = False
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
+    # After nodes were added or removed: what ``nodes`` was when the cluster started.
+    first_nodes: tuple[UnderlayEntry, ...] = ()
     # In a cluster on many machines: the names of the first nodes that joined, as one machine.
     founders: frozenset[str] = frozenset()
     # How often the kubelet sends a heartbeat.

@@ -1,8 +1,12 @@
 """Which node has which subnets of the pod network, and the routes that follow.
 
 Nodes take subnets for their pods by themselves (``subnets``).  If two have the same one, the node
-whose name comes first keeps it, and the other takes another and moves its pods.  All nodes know
-this rule, so they agree before the other has a new subnet.
+that started first keeps it, and the other takes another and moves its pods.  All nodes know this
+rule, so they agree before the other has a new subnet.
+
+The name that comes first wins a tie, and also if any claimant lacks the tag ``podsince``, because
+that is the only rule of earlier releases.  The nodes that a cluster starts with have no such tag
+until a node with one contests their subnet; they then advertise 0 before they decide.
 
 A suspected node keeps its routes; those of a node that failed or left are removed.  If the direct
 link to a node is avoided, its pods are reached through the first relay of its path.
@@ -59,6 +63,7 @@ class _Node(NamedTuple):
     subnets: tuple[Prefix, ...]
     rejected: tuple[Prefix, ...] = ()
     subnet6: Prefix | None = None
+    since_ms: int | None = None
 
 
 _NO_NODE: Final = _Node(b"", 0, ())
@@ -76,7 +81,7 @@ def _read_node(meta: bytes, pod_cidr: Prefix, length: int) -> _Node | None:
             accepted.append(subnet)
         else:
             rejected.append(subnet)
-    return _Node(meta, tags.ip, tuple(accepted), tuple(rejected), tags.pods6)
+    return _Node(meta, tags.ip, tuple(accepted), tuple(rejected), tags.pods6, tags.since_ms)
 
 
 @shared
@@ -113,7 +118,7 @@ class PodRoutes:
         self._length = length
         # Each node that is not gone.
         self._nodes: dict[str, _Node] = {}
-        # The nodes that have a subnet, in the order of their names.
+        # The nodes that have a subnet, beginning with the one that keeps it.
         self._owners: dict[Prefix, tuple[str, ...]] = {}
         self._shared: set[Prefix] = set()
         self._invalid: dict[str, list[str]] = {}
@@ -171,6 +176,8 @@ class PodRoutes:
                 owners = self._owners[subnet] = _in_order(*self._owners.get(subnet, ()), name)
                 if len(owners) > 1:
                     self._shared.add(subnet)
+        for subnet in self._shared.intersection((*before, *after)):
+            self._owners[subnet] = self._ranked(self._owners[subnet])
         self._open.update(before, after)
         if ip != old_ip:
             if self.names.get(old_ip) == name:
@@ -180,6 +187,12 @@ class PodRoutes:
             for other, relay in self._next_hops.items():
                 if relay == name:
                     self._reroute(other)
+
+    def _ranked(self, names: tuple[str, ...]) -> tuple[str, ...]:
+        """Sort the claimants of a subnet, the winner first."""
+        if any(self._nodes[name].since_ms is None for name in names):
+            return _in_order(*names)
+        return tuple(sorted(names, key=lambda name: (self._nodes[name].since_ms, name)))
 
     def _remove_owner(self, subnet: Prefix, name: str) -> None:
         owners = self._owners[subnet] = tuple(each for each in self._owners[subnet] if each != name)
@@ -241,6 +254,16 @@ class PodRoutes:
         if owners:
             return owners[0]
         return next((name for name, own in self._ipv6.items() if own.network == address), "")
+
+    @property
+    def is_contested_by_age(self) -> bool:
+        """True if a claimant of one of this node's subnets advertises when it started."""
+        return any(
+            self._nodes[name].since_ms is not None
+            for subnet in self._shared
+            if self._own_name in self._owners[subnet]
+            for name in self._owners[subnet]
+        )
 
     @property
     def lost(self) -> list[tuple[Prefix, str]]:

@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Collection, Iterable, Iterator
+    from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 
     from podwire.agents.gossip.core.streams import MemberRecord
 
@@ -49,6 +49,16 @@ def known_subnets(members: Iterable[MemberRecord], own_name: str) -> Known:
         if tags is not None:
             (reserved if member.state is MemberState.DEAD else taken).update(tags.pods)
     return Known(frozenset(taken), frozenset(reserved))
+
+
+def share_of(own: Hashable, first: Sequence[Hashable], now: Sequence[Hashable]) -> tuple[int, int]:
+    """Return a node's number and the number of shares; nodes are identified by their sockets.
+
+    The ``first`` nodes of a cluster keep their shares, whichever nodes it has ``now``.  A node at
+    the socket of a removed one inherits its share, and other nodes are numbered after all of these.
+    """
+    numbered = first if own in first else [*dict.fromkeys((*first, *now))]
+    return numbered.index(own), len(numbered)
 
 
 class SubnetPlan(NamedTuple):

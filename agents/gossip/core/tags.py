@@ -10,6 +10,7 @@ first versions of serf.  A node has these tags:
   that are the same as before, so that the 512 octets of Meta hold the subnets of 110 pods even if
   each has only a few addresses
 - ``addr6``, ``podcidr6``: with IPv6, its address and the subnet with the number of ``podcidr``
+- ``podsince``: when a node that joined has started, in Unix milliseconds; see ``routing``
 - ``ports``: the real UDP ports of its VXLAN and carrier packets, ``8472,8473``
 - ``links``: its links that do not work; see ``links.report``
 - ``user:links``: the tag that a user has set as ``links``, if any
@@ -35,7 +36,8 @@ ROLE: Final = "node"
 MAX_PARSED: Final = 4096
 # The tags by which other nodes find a node and its pods.
 LINKS: Final = "links"
-NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", "ports")
+SINCE: Final = "podsince"
+NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", SINCE, "ports")
 ALL_LINKS_OK: Final = "ok"
 _USER_LINKS: Final = "user:links"
 
@@ -88,6 +90,7 @@ class NodeTags(NamedTuple):
     carrier_port: int
     ip6: int = 0
     pods6: Prefix | None = None
+    since_ms: int | None = None
 
     @classmethod
     def parse(cls, meta: bytes) -> NodeTags | None:
@@ -118,8 +121,11 @@ class NodeTags(NamedTuple):
         if self.pods6 is not None:
             tags["podcidr6"] = str(self.pods6)
         tags["ports"] = f"{self.vxlan_port},{self.carrier_port}"
-        meta = emit_tags({**tags, LINKS: ALL_LINKS_OK})
-        return meta if len(meta) <= MAX_META else emit_tags(tags)
+        since = {} if self.since_ms is None else {SINCE: str(self.since_ms)}
+        for optional in ({**since, LINKS: ALL_LINKS_OK}, {LINKS: ALL_LINKS_OK}):
+            if len(meta := emit_tags({**tags, **optional})) <= MAX_META:
+                return meta
+        return emit_tags(tags)
 
 
 @functools.lru_cache(MAX_PARSED)
@@ -138,7 +144,9 @@ def _parse_node(meta: bytes) -> NodeTags | None:
                 raise UsageError(f"{name}: {tags[name]!r} is not IPv6")
         ip6 = parse_address(tags["addr6"]) if "addr6" in tags else 0
         pods6 = Prefix.parse_any(tags["podcidr6"]) if "podcidr6" in tags else None
-        return NodeTags(ip, pods, vxlan_port, carrier_port, ip6, pods6)
+        # On a node of an earlier release, this can be a user's tag.
+        since_ms = int(tags[SINCE]) if tags.get(SINCE, "").isdecimal() else None
+        return NodeTags(ip, pods, vxlan_port, carrier_port, ip6, pods6, since_ms)
     except UsageError as error:
         raise GossipMessageError(f"tags: {error}") from None
     except ValueError:

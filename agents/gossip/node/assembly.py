@@ -15,7 +15,7 @@ from podwire.agents.gossip.core.seeds import Seeds
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.serf.rpc import PORT as RPC_PORT
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
+from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets, share_of
 from podwire.agents.gossip.core.tags import parse_tags
 from podwire.agents.gossip.node import reports
 from podwire.agents.gossip.node.addresses import NodeAddresses
@@ -33,6 +33,7 @@ from podwire.agents.gossip.node.subnets import OwnSubnets
 from podwire.agents.gossip.node.tunnel_watch import TunnelWatch
 from podwire.agents.gossip.settings import GOSSIP
 from podwire.agents.node.core.annotations import pod_cidr_annotation
+from podwire.agents.node.underlay_map import socket_of
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
@@ -101,7 +102,13 @@ class GossipNode(NodeNetwork):
             machine.kernel, config.root, network, mtu=self._dataplane.mtu
         )
         self._keys = self._key_file()
-        plan = SubnetPlan(network.pod_cidr, network.subnet_len, number, len(names))
+        share = number, len(names)
+        if config.first_nodes:
+            sockets = [*map(socket_of, config.nodes)]
+            share = share_of(sockets[number], [*map(socket_of, config.first_nodes)], sockets)
+        plan = SubnetPlan(network.pod_cidr, network.subnet_len, *share)
+        is_joining = self._is_separate or config.joins_later
+        self._since_ms = int(self._env.clock.time() * 1000) if is_joining else None
         self._subnets = OwnSubnets(
             plan,
             config.root / SUBNET_FILE,
@@ -112,14 +119,12 @@ class GossipNode(NodeNetwork):
             known=self._known_subnets,
             announce=self._announce,
             renew_pods=machine.renew_pods,
-            reserved=(lambda: reserved_subnets(config.root)) if self._is_separate else None,
+            reserved=self._reserved_subnets,
         )
         others = dict(initial.records)
         planned = others.pop(config.name)
         # It takes a subnet when it has heard of those of others.
-        self._checks_peers = (
-            self._is_separate or config.joins_later or bool(self._subnets.remembered())
-        )
+        self._checks_peers = is_joining or bool(self._subnets.remembered())
         if self._begins_alone:
             others = {}
         elif self._checks_peers:
@@ -138,7 +143,7 @@ class GossipNode(NodeNetwork):
         self._has_state = asyncio.Event()
         # Set unless this node lacks the routes to nodes that start together with it.
         self._has_all_routes = asyncio.Event()
-        if not self._begins_alone or self._is_separate or config.joins_later:
+        if not self._begins_alone or is_joining:
             self._has_all_routes.set()
         self._running: asyncio.Task[None] | None = None
         # Why this node does not take part any more.
@@ -227,7 +232,7 @@ class GossipNode(NodeNetwork):
             self._has_run = True
             self._dataplane.start()
             if not self._checks_peers or not self._addresses.others():
-                self._subnets.start(self._now())
+                self._subnets.start(self._now(), is_planned=not self._checks_peers)
         for member in self._member.members():
             self._routes.update(member)
         self._update_soon()
@@ -307,9 +312,16 @@ class GossipNode(NodeNetwork):
         has_state = self._member.is_informed or self._subnets.current
         return known_subnets(self._member.members() if has_state else (), self._own.name)
 
+    def _reserved_subnets(self) -> frozenset[Prefix]:
+        """Return the stored subnets of others; nodes that started together rely on their shares."""
+        config = self._machine.config
+        together = [] if self._checks_peers else [node.name for node in config.nodes]
+        return reserved_subnets(config.root, ignored=together)
+
     def _tags(self, subnets: tuple[Prefix, ...], meta: bytes = b"") -> bytes:
         own = replace(self._own, ip=format_ip(self._machine.config.ip))
-        return tags_of(own, self._network, subnets).emit(parse_tags(meta))
+        tags = tags_of(own, self._network, subnets)._replace(since_ms=self._since_ms)
+        return tags.emit(parse_tags(meta))
 
     def _announce(self, subnets: tuple[Prefix, ...]) -> None:
         """Advertise this node's subnets; raises UsageError if they are too many."""
@@ -363,6 +375,10 @@ class GossipNode(NodeNetwork):
     def _update_routes(self) -> None:
         self._update = None
         self._routes.update(self._member.own)
+        if self._since_ms is None and self._routes.is_contested_by_age:
+            self._since_ms = 0
+            self._announce(self._subnets.current)
+            self._routes.update(self._member.own)
         self._routes.set_next_hops(self._member.next_hops)
         self._dataplane.change_routes(self._routes.take_changes())
         self._member.notify()

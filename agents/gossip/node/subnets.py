@@ -45,7 +45,7 @@ class OwnSubnets:
         known: Callable[[], Known],
         announce: Callable[[tuple[Prefix, ...]], None],
         renew_pods: Callable[[Iterable[str]], None],
-        reserved: Callable[[], frozenset[Prefix]] | None = None,
+        reserved: Callable[[], frozenset[Prefix]] = frozenset,
     ) -> None:
         self._reserved = reserved
         self._plan = plan
@@ -77,10 +77,11 @@ class OwnSubnets:
         """The subnets from before a restart."""
         return tuple(filter(self._plan.accepts, read_subnets(self._file.path)))
 
-    def start(self, now: float) -> None:
-        """Take the subnet from before a restart, or the first of the node's share.
+    def start(self, now: float, *, is_planned: bool = False) -> None:
+        """Take the subnet from before a restart, or a free one.
 
-        No pods run yet, so a subnet that another node has taken since is left to it.
+        No pods run yet, so a subnet that another node has taken since is left to it.  A node that
+        ``is_planned`` starts with the cluster, which expects it to take the first of its share.
         """
         known = self._known()
         before = self.remembered()
@@ -92,7 +93,7 @@ class OwnSubnets:
                 self._moves[text] = now + REPORT_MOVES_S
         if not free:
             first = self._plan.first
-            is_free = self._reserved is None and first not in known.taken
+            is_free = is_planned and first not in known.taken
             chosen = first if is_free else self._choose(known)
             free = [chosen or first]
         self._set((free[0],))
@@ -100,11 +101,9 @@ class OwnSubnets:
     def _choose(self, known: Known) -> Prefix | None:
         """Return a free subnet, or None.
 
-        With reservations, a node stores its choice and then reads those of the others again.  Of
+        A node stores its choice and then reads those of the others again.  Of
         two nodes that choose together, at least one notices; a lock could be held by a frozen node.
         """
-        if self._reserved is None:
-            return self._plan.choose(self.current, known, self._rng)
         reserved = known.reserved | self._reserved()
         planned = self._plan.firsts_of_others()
         for _ in range(MAX_CLAIMS):

@@ -75,6 +75,7 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
 
     New nodes can have the real addresses of those that have left: it must not confuse them.
     """
+    first_nodes = nodes_of(plan)
     if "roster" in changes:
         from podwire.emulator.cluster.state.roster_file import read_roster, with_roster
 
@@ -86,7 +87,7 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
         joined = (_added(plan, fields) for fields in changes["joined"])
         plan = replace(plan, nodes=(*stay, *joined))
     node = next(node for node in plan.nodes if node.spec.name == name)
-    return _later(plan, node, joins_later=node.spec.has_kubelet)
+    return _later(plan, node, first_nodes, joins_later=node.spec.has_kubelet)
 
 
 def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
@@ -119,10 +120,17 @@ def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
     return NodePlan(spec, fields["host"], False, *ports)
 
 
-def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Component:
+def _later(
+    plan: ClusterPlan,
+    node: NodePlan,
+    first_nodes: tuple[UnderlayEntry, ...] = (),
+    *,
+    joins_later: bool,
+) -> Component:
     """The component of a node that starts when others run already."""
     config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
-    return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
+    config = replace(config, joins_later=joins_later, first_nodes=first_nodes)
+    return functools.partial(_run_node, config, 0)
 
 
 def is_large_cluster(nodes: int, cpus: int) -> bool:

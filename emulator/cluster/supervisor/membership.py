@@ -138,7 +138,8 @@ def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
     if plan.roster is not None:
         # A roster does not fit into a message; the node reads the stored one.
         return None if plan.roster is before.roster else {"roster": plan.roster.revision}
-    if plan.nodes == before.nodes:
+    # A node that replaces an equal one must not start as if the whole cluster did.
+    if plan.nodes is before.nodes:
         return None
     known, now = ({node.spec.name: node for node in each.nodes} for each in (before, plan))
     return {

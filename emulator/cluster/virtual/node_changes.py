@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.components.nodes import node_configs
+from podwire.emulator.cluster.components.nodes import node_configs, nodes_of
 from podwire.emulator.cluster.supervisor.node_changes import STOP_GRACE_S, NodeChanges
 from podwire.emulator.cluster.supervisor.process_faults import give_back
 from podwire.emulator.cluster.virtual.hosts import NodeHost, check_started
@@ -49,8 +49,14 @@ class HostChanges(NodeChanges):
     def _reconfigure(self) -> dict[str, NodeConfig]:
         """Let each machine use the current plan at its next start, as a restarted process does."""
         cluster = self._cluster
+        first_nodes = nodes_of(cluster.first_plan)
         configs = {
-            each.name: replace(each, joins_later=each.has_kubelet, fault_store=self._site.faults)
+            each.name: replace(
+                each,
+                joins_later=each.has_kubelet,
+                first_nodes=first_nodes,
+                fault_store=self._site.faults,
+            )
             for each in node_configs(cluster.plan, cluster.credentials)
         }
         for node in cluster.nodes:

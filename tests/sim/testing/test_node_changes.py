@@ -147,3 +147,40 @@ def test_served_code_and_open_blocks_outlive_their_nodes() -> None:
             assert (await cluster.exec(new, "curl", "-s", address)).stdout == "hello"
 
     run(scenario, network="calico", racks=2)
+
+
+def test_a_gossip_node_that_joins_avoids_the_subnet_of_an_unreachable_one() -> None:
+    async def subnets(cluster: podwire.Cluster, node: str) -> set[str]:
+        return {*(await cluster.get(f"node/{node}"))["spec"]["podCIDRs"]}
+
+    async def scenario(cluster: podwire.Cluster) -> None:
+        await cluster.add_node("early")
+        await cluster.add_node("late")
+        await cluster.remove_node("node-0")
+        await cluster.remove_node("early")
+        async with cluster.cut("node-1"), cluster.cut("late"):
+            await cluster.add_node("a")
+            await cluster.add_node("b")
+            await asyncio.sleep(1)
+            assert "10.244.0.0/24" in await subnets(cluster, "a")
+            found = [each for node in cluster.nodes for each in await subnets(cluster, node)]
+            assert len({*found}) == len(found) == 8
+
+    run(scenario, network="gossip", ip_family="dual")
+
+
+def test_a_gossip_node_that_joins_yields_a_subnet_that_it_could_not_know() -> None:
+    async def scenario(cluster: podwire.Cluster) -> None:
+        before = await start_pod(cluster, "old", "node-1")
+        # The newcomer remembers the subnet of node-1, and its name sorts first.
+        await cluster.add_node("a")
+        await cluster.exec("a", "sh", "-c", "echo 10.244.1.0/24 > /var/lib/gossip/subnet")
+        async with cluster.cut("a", "node-0"), cluster.cut("a", "node-1"):
+            async with cluster.poweroff("a"):
+                pass
+            assert (await start_pod(cluster, "new", "a"))[0].startswith("10.244.1.")
+        await cluster.wait("pod/new", "jsonpath={.status.containerStatuses[0].restartCount}=1")
+        await check_cluster(cluster, "node-0", "node-1", "a")
+        assert await start_pod(cluster, "old", "node-1") == before
+
+    run(scenario, network="gossip", ip_family="dual")

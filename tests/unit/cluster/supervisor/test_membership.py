@@ -17,6 +17,8 @@ def test_a_node_with_a_changed_name_or_address_is_a_new_node(tmp_path: Path) -> 
     before = make_plan(load_spec("nodes: 3"), tmp_path, 7)
     assert changes(before, before) is None
     first, second, third = before.nodes
+    replaced = replace(before, nodes=(first, second, third))
+    assert changes(before, replaced) == {"left": [], "joined": []}
     renamed = replace(second, spec=replace(second.spec, name="late"))
     moved = replace(third, host=second.host)
     found = changes(before, replace(before, nodes=(first, renamed, moved)))
