@@ -32,11 +32,20 @@ class FabricRecovery:
         self._machines = machines
         self._established: set[SessionKey] = set()
         self._routes: set[Route] = set()
+        self._first_addresses: set[str] = set()
 
     async def begin(self) -> None:
         """Record the established sessions and the learned routes."""
         sessions, self._routes = await self._read()
         self._established = {key for key, session in sessions.items() if session["up"]}
+        self._first_addresses = self._node_addresses()
+
+    def _node_addresses(self) -> set[str]:
+        return {
+            address.partition("/")[0]
+            for node in self._machines.initial_status["nodes"]
+            for address in node.get("addresses", ())
+        }
 
     async def wait(self, within_s: float) -> None:
         """Return when the sessions are back, and the routes are back or have stopped changing.
@@ -69,9 +78,12 @@ class FabricRecovery:
     ) -> list[SessionKey]:
         """Return the formerly established sessions that are down, or may be about to go down."""
         routers = {router["name"] for router in self._machines.initial_status["routers"]}
+        removed = self._first_addresses - self._node_addresses()
         missing = []
         for key in self._established & sessions.keys():
-            machine, _, _ = key
+            machine, _, peer = key
+            if peer in removed:
+                continue
             session = sessions[key]
             # A router's short hold time can still expire until the peer's next message arrives.
             if not session["up"] or (machine in routers and session["silent_for_s"] > waited_s):

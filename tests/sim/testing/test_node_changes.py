@@ -132,19 +132,29 @@ def test_served_code_and_open_blocks_outlive_their_nodes() -> None:
         writer.close()
 
     async def scenario(cluster: podwire.Cluster) -> None:
-        async with cluster.serve(greet, name="app", port=80, replicas=2, kind="Deployment"):
+        async with cluster.serve(
+            greet, name="app", port=80, replicas=2, kind="Deployment", grace_period=1
+        ):
             new = await cluster.add_node()
             async with cluster.mtu("node-0", 1400), cluster.drain("node-0"):
                 await cluster.remove_node("node-0")
-            async with cluster.chaos(targets=["node-1"], seed=1) as chaos:
-                await asyncio.sleep(10)
-                await cluster.remove_node("node-1", force=True)
-                await asyncio.sleep(20)
-            assert chaos.schedule
-            await asyncio.sleep(60)  # until the pods of the deleted Node are collected
+            await cluster.remove_node("node-1")
             await cluster.wait("service/app", "served")
             address = (await cluster.get("service/app"))["spec"]["clusterIP"]
             assert (await cluster.exec(new, "curl", "-s", address)).stdout == "hello"
+
+    run(scenario)
+
+
+def test_chaos_does_not_wait_for_the_sessions_of_a_removed_node() -> None:
+    async def scenario(cluster: podwire.Cluster) -> None:
+        async with cluster.chaos(targets="node-1", faults="hang", seed=1):
+            async for _ in (events := cluster.events()):
+                if (await cluster.topology()).faults:
+                    break
+            await events.aclose()
+            await cluster.remove_node("node-1", force=True)
+        assert await names_of(cluster, "nodes") == {"node-0"}
 
     run(scenario, network="calico", racks=2)
 
