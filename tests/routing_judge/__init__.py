@@ -11,6 +11,9 @@ core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py`` has 
   causes no link updates.
 - A link that loses 20 % or more is avoided within 60 s if a clean path exists, without flapping.
   Nodes that are connected only by links that lose 50 % or more are not judged.
+- After a link has flapped for 20 s, a pair with a stable path delivers 95 % of the time.  Paths
+  return to a link within 30 s of its last outage, and within the usual 5 s after a single one.
+- The theme ``rapid`` makes each change before the network has converged after the previous one.
 - Under uniform loss, the expected delivery is that of the shortest paths.
 - Latency causes no detour, except a transient one when a round trip suddenly exceeds 0.6 s.
 - A relay that does not forward and a link that drops only tunnel packets, the *hidden faults*, are

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from tests.routing_judge import limits
 from tests.routing_judge.changes import Case, Change, Flow, Kind, Step
 from tests.routing_judge.families import FAMILIES, cuts_of
-from tests.routing_judge.graph import Graph, Paths, Use, both_ways
+from tests.routing_judge.graph import Flap, Graph, Paths, Use, both_ways
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -19,15 +19,17 @@ if TYPE_CHECKING:
 
 # What a case concentrates on, and its share in percent.
 THEMES = {
-    "links": 24,
-    "nodes": 22,
-    "loss": 11,
-    "uniform-loss": 5,
-    "latency": 9,
-    "hidden": 12,
-    "mixed": 9,
-    "one-death": 5,
-    "healthy": 3,
+    "links": 17,
+    "nodes": 16,
+    "loss": 8,
+    "uniform-loss": 3,
+    "latency": 6,
+    "hidden": 8,
+    "mixed": 6,
+    "one-death": 4,
+    "healthy": 2,
+    "flapping": 12,
+    "rapid": 18,
 }
 FAMILY_WEIGHTS = dict.fromkeys(FAMILIES, 1) | {"mesh": 2, "random": 4}
 # A longer line or ring has paths that exceed a packet's TTL.
@@ -85,6 +87,10 @@ class _Generator:
         elif self._theme == "uniform-loss":
             self._add(Change(Kind.UNIFORM_LOSS, value=rng.choice((0.05, 0.1, 0.2, 0.2, 0.3))))
             self._add(Change(Kind.UNIFORM_LOSS))
+        elif self._theme == "flapping":
+            self._draw_flaps()
+        elif self._theme == "rapid":
+            self._draw_rapid_steps()
         else:
             self._draw_steps()
         self._steps[-1] = replace(self._steps[-1], interrupted_after_s=None)
@@ -110,6 +116,30 @@ class _Generator:
         for _ in range(self._rng.randint(1, further)):
             pool = self._rng.choice((specific, specific, links, [self._end_impairment]))
             self._rng.choice(pool)()
+
+    def _draw_flaps(self) -> None:
+        """Let one or two links flap, each at its own pace, and then make them stable."""
+        rng, changes = self._rng, []
+        for link in self._some_links(2):
+            period_s = 0.5 * 20 ** rng.random()
+            if rng.random() < 0.5:
+                # Round periods can stay in step with the protocol's timers.
+                period_s = rng.choice((0.5, 1.0, 2.0, 10.0))
+            flap = Flap(round(period_s, 2), round(period_s * rng.uniform(0.15, 0.85), 2))
+            changes.append(Change(Kind.FLAP, links=self._directions([link]), flap=flap))
+        self._add(*changes)
+        self._add(Change(Kind.FLAP, links=tuple(self._graph.flaps)))
+
+    def _draw_rapid_steps(self) -> None:
+        """Draw changes that each arrive before the network has converged after the previous one."""
+        rng, first = self._rng, len(self._steps)
+        links = [self._cut, self._cut_one_way, self._heal, self._partition, self._reshape]
+        for _ in range(rng.randint(3, 7)):
+            rng.choice([*links, self._kill, self._restart, self._join])()
+        self._steps[first:] = [
+            replace(step, at_least_s=0.0, interrupted_after_s=round(rng.uniform(0.1, 2.0), 1))
+            for step in self._steps[first:]
+        ]
 
     def _add(self, *changes: Change, flows: tuple[Flow, ...] = (), at_least_s: float = 0.0) -> None:
         step = Step(changes, flows, at_least_s)

@@ -7,17 +7,18 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from tests.routing_judge.graph import Graph, Link
+    from tests.routing_judge.graph import Flap, Graph, Link
 
 # A description lists at most this many links.
 MAX_LISTED = 40
 
 
 class Kind(enum.StrEnum):
-    """The kinds of changes.  A value of 0 ends a loss or a latency."""
+    """The kinds of changes.  A value of 0 ends a loss or a latency, and no ``flap`` a flap."""
 
     CUT = "cut"
     HEAL = "heal"
+    FLAP = "flap"
     LOSS = "loss"
     UNIFORM_LOSS = "uniform loss"
     LATENCY = "latency"
@@ -37,6 +38,7 @@ class Change(NamedTuple):
     nodes: tuple[int, ...] = ()
     links: tuple[Link, ...] = ()
     value: float = 0.0
+    flap: Flap | None = None
 
     def apply(self, graph: Graph) -> None:
         """Change the graph."""
@@ -45,6 +47,11 @@ class Change(NamedTuple):
                 graph.cuts.update(self.links)
             case Kind.HEAL:
                 graph.cuts.difference_update(self.links)
+            case Kind.FLAP if self.flap:
+                graph.flaps.update(dict.fromkeys(self.links, self.flap))
+            case Kind.FLAP:
+                for link in self.links:
+                    del graph.flaps[link]
             case Kind.LOSS:
                 self._set_values(graph.loss)
             case Kind.UNIFORM_LOSS:
@@ -79,6 +86,8 @@ class Change(NamedTuple):
             words.append(f"{self.value:.0%}")
         elif self.kind is Kind.LATENCY:
             words.append(f"{self.value} s")
+        elif self.kind is Kind.FLAP:
+            words.append(f"{self.flap.down_s} s in {self.flap.period_s} s" if self.flap else "ends")
         directed = set(self.links)
         links = [
             f"{one}-{other}" if (other, one) in directed else f"{one}>{other}"

@@ -10,7 +10,7 @@ from tests.routing_judge.changes import Kind
 
 if TYPE_CHECKING:
     from tests.routing_judge.changes import Step
-    from tests.routing_judge.graph import Graph
+    from tests.routing_judge.graph import Graph, Link
 
 NEW_HIDDEN_FAULTS = {Kind.STOP_FORWARDING, Kind.DROP_TUNNEL}
 ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL}
@@ -18,6 +18,8 @@ ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL}
 WATCH_S = 5.0
 FLAP_WATCH_S = 30.0
 UNIFORM_LOSS_S = 60.0
+# Long enough to see a flapping link being trusted again by mistake.
+FLAPPING_S = 60.0
 
 
 class Deadlines:
@@ -34,6 +36,10 @@ class Deadlines:
         self.earlier_changes_until = 0.0
         # Until then links may be measured, so paths need not be the best.
         self._measured_at = -math.inf
+        # The links that work, when each was last repaired, and those that failed soon after that.
+        self._working = set(graph.links())
+        self._repaired_at: dict[Link, float] = {}
+        self._relapsed: set[Link] = set()
         # The step lasts at least until then, and for ``watch_s`` after the last wrong route.
         self.earliest_end = 0.0
         self.watch_s = WATCH_S
@@ -55,6 +61,8 @@ class Deadlines:
             self._recovered_at = max(self._recovered_at, now + limits.HIDDEN_FAULT_S)
         if graph.loss or kinds & {Kind.LOSS, Kind.UNIFORM_LOSS, *ENDED_HIDDEN_FAULTS}:
             self._measured_at = now + limits.measuring_s(graph.size)
+        if self._repairs_relapsed_link(now) or Kind.FLAP in kinds:
+            self._measured_at = max(self._measured_at, now + limits.FLAP_RETURN_S)
 
         is_new_loss = Kind.LOSS in kinds and bool(graph.loss)
         may_flap = is_new_loss or kinds & {Kind.LATENCY, *NEW_HIDDEN_FAULTS}
@@ -62,6 +70,8 @@ class Deadlines:
         end = (self._measured_at if is_new_loss else self._recovered_at) + self.watch_s
         if graph.uniform_loss:
             end = now + UNIFORM_LOSS_S
+        elif graph.flaps:
+            end = now + FLAPPING_S
         elif previous is None:
             end = max(self._recovered_at, limits.grace_s(graph.size)) + 1.0
         self.earliest_end = max(end, now + step.at_least_s)
@@ -70,6 +80,19 @@ class Deadlines:
         was_settled = previous is not None and previous.interrupted_after_s is None
         if was_settled and self._is_harmless(step):
             self._recovered_at = now
+
+    def _repairs_relapsed_link(self, now: float) -> bool:
+        """Follow the links, and return whether one works again that has failed repeatedly."""
+        before, self._working = self._working, set(self._graph.links())
+        for link in before - self._working:
+            memory_s = limits.FLAP_RETURN_S if link in self._relapsed else limits.FLAP_MEMORY_S
+            if now - self._repaired_at.get(link, -math.inf) < memory_s:
+                self._relapsed.add(link)
+            else:
+                self._relapsed.discard(link)
+        repaired = self._working - before
+        self._repaired_at.update(dict.fromkeys(repaired, now))
+        return bool(repaired & self._relapsed)
 
     def _is_harmless(self, step: Step) -> bool:
         """Return True for latency that must not change any route, even briefly."""
@@ -91,7 +114,7 @@ class Deadlines:
         if graph.loss:
             return "a change with lossy links"
         if self._measured_at > self.began_at:
-            return "the end of a loss or hidden fault"
+            return "the end of a loss, flap or hidden fault"
         if graph.hidden_faults:
             return "a change with hidden faults"
         return "a change with latency" if graph.latency_s else "a change"

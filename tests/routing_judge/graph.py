@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import itertools
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 # Two nodes: the sender and the receiver, or for both directions the lower number first.
 Link = tuple[int, int]
@@ -20,6 +21,21 @@ def both_ways(links: list[Link] | tuple[Link, ...]) -> tuple[Link, ...]:
 def undirected(one: int, other: int) -> Link:
     """Return the link between two nodes, whatever their order."""
     return (one, other) if one < other else (other, one)
+
+
+class Flap(NamedTuple):
+    """A link is down at the start of each period; periods count from the clock's zero."""
+
+    period_s: float
+    down_s: float
+
+    def is_down(self, now: float) -> bool:
+        """True if the link drops all packets at this time."""
+        return now % self.period_s < self.down_s
+
+    def next_change_s(self, now: float) -> float:
+        """Return the time until the link next fails or recovers."""
+        return (self.down_s if self.is_down(now) else self.period_s) - now % self.period_s
 
 
 class Use(enum.Enum):
@@ -38,6 +54,7 @@ class Graph:
     dead: set[int] = field(default_factory=set)
     cuts: set[Link] = field(default_factory=set)
     loss: dict[Link, float] = field(default_factory=dict)
+    flaps: dict[Link, Flap] = field(default_factory=dict)
     uniform_loss: float = 0.0
     latency_s: dict[Link, float] = field(default_factory=dict)
     tunnel_drops: set[Link] = field(default_factory=set)
@@ -52,6 +69,10 @@ class Graph:
     def hidden_faults(self) -> int:
         """The number of faults that affect pods' packets, but not gossip."""
         return len(self.not_forwarding) + len({undirected(*link) for link in self.tunnel_drops})
+
+    def is_cut(self, link: Link, now: float) -> bool:
+        """True if a link is cut, or is flapping and down at this time."""
+        return link in self.cuts or (link in self.flaps and self.flaps[link].is_down(now))
 
     def loss_between(self, one: int, other: int) -> float:
         """Return the loss of a link's worse direction, without the uniform loss."""
@@ -73,7 +94,7 @@ class Graph:
 
     def links(self, use: Use = Use.GOSSIP) -> list[Link]:
         """Return the links between running nodes that serve a use in both directions."""
-        excluded = set(self.cuts)
+        excluded = self.cuts | self.flaps.keys()
         if use is not Use.GOSSIP:
             excluded |= self.tunnel_drops
         too_lossy = 0.0 if use is Use.PODS_WITHOUT_LOSS else SEVERE_LOSS

@@ -21,6 +21,14 @@ HIDDEN_FAULT_S = 10.0
 TRANSIENT_S = 1.0
 # A path that returns to a lossy link after it has avoided all for this long is flapping.
 AVOIDED_S = 10.0
+# After this long, a flow that can avoid all flapping links delivers this share of the time.
+FLAP_LEARNING_S = 20.0
+MIN_FLAP_DELIVERY = 0.95
+# A link that fails again this soon after its repair may be taken for flapping: 12 s after the nodes
+# have noticed the repair.
+FLAP_MEMORY_S = 17.0
+# To return to a link that has stopped flapping.
+FLAP_RETURN_S = 30.0
 # A round trip up to this long never causes a detour.
 HARMLESS_ROUND_TRIP_S = 0.6
 # Under uniform loss: the expected delivery, as a share of that on the shortest paths.

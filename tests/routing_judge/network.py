@@ -196,7 +196,7 @@ class Network:
     def _passes(self, link: tuple[int, int]) -> bool:
         """Decide whether one packet crosses a link."""
         graph = self.graph
-        if link in graph.cuts:
+        if graph.is_cut(link, self.now):
             return False
         loss = graph.loss.get(link, graph.uniform_loss)
         return not loss or self.rng.random() >= loss

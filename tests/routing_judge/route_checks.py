@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import random
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -12,8 +13,12 @@ from tests.routing_judge.graph import Paths, Use, undirected
 if TYPE_CHECKING:
     from tests.routing_judge.changes import Flow
     from tests.routing_judge.deadlines import Deadlines
+    from tests.routing_judge.graph import Link
     from tests.routing_judge.observation import Observed
     from tests.routing_judge.results import Result
+
+# Half of the shortest period of a flap.
+JITTER_S = 0.25
 
 
 class Defect(NamedTuple):
@@ -41,6 +46,9 @@ class _Watched:
     avoids_loss_since: float | None = None
     # The hops of a request and its echo; 0 if they are not delivered.
     travelled: int = 0
+    # The links of a request and its echo, and the checks at which all of them were up.
+    links: list[Link] = field(default_factory=list)
+    uptime: int = 0
 
 
 def _text(path: list[int]) -> str:
@@ -73,11 +81,13 @@ class RouteChecks:
         self._was_undelivered = self._was_defective = False
         self._delivery = 1.0
         self._deliveries: list[float] = []
+        self._uptime_checks = 0
+        self._rng = random.Random(0)
 
     @property
     def is_correct(self) -> bool:
         """True if no flow has a defect that matters now."""
-        return not self._defective or bool(self._graph.uniform_loss)
+        return not self._defective or bool(self._graph.uniform_loss or self._graph.flaps)
 
     def check(self) -> None:
         """Judge the routes as they are now."""
@@ -93,6 +103,10 @@ class RouteChecks:
         if self._graph.uniform_loss:
             if now >= self._deadlines.earlier_changes_until:
                 self._deliveries.append(self._delivery)
+            return
+        if self._graph.flaps:
+            if now >= self._deadlines.began_at + limits.FLAP_LEARNING_S:
+                self._add_uptimes()
             return
         is_undelivered = any(each.undelivered_since is not None for each in self._defective)
         if is_undelivered or self._was_undelivered:
@@ -114,6 +128,9 @@ class RouteChecks:
             if delivery < limits.MIN_UNIFORM_DELIVERY:
                 result.fail("uniform-loss", f"{delivery:.1%} of the shortest paths' delivery")
             return
+        if self._graph.flaps:
+            self._judge_uptimes()
+            return
         if deadlines.category:
             delivered_s = self.delivered_since - deadlines.began_at
             correct_s = self.correct_since - deadlines.began_at
@@ -122,6 +139,25 @@ class RouteChecks:
         stretches = [(len(each.path) - 1) / each.hops for each in self._watched if each.travelled]
         if stretches:
             result.samples["stretch of a step's worst path"].append(max(stretches))
+
+    def _add_uptimes(self) -> None:
+        """Count the flows that deliver about now; exact times could be in step with a flap."""
+        at = self._network.now + self._rng.uniform(-JITTER_S, JITTER_S)
+        self._uptime_checks += 1
+        for watched in self._watched:
+            if watched.travelled and not any(
+                self._graph.is_cut(link, at) for link in watched.links
+            ):
+                watched.uptime += 1
+
+    def _judge_uptimes(self) -> None:
+        worst = min(self._watched, key=lambda each: each.uptime)
+        delivery = worst.uptime / self._uptime_checks
+        self._result.samples["flapping links: the worst flow's loss, %"].append(
+            100 - 100 * delivery
+        )
+        if delivery < limits.MIN_FLAP_DELIVERY:
+            self._fail("flapping-link", worst, f"delivers {delivery:.1%} of the time")
 
     def _relative_delivery(self) -> float:
         """Return the expected delivery under uniform loss, relative to the shortest paths."""
@@ -166,6 +202,7 @@ class RouteChecks:
         if defect is None:
             watched.undelivered_since = None
             watched.travelled = len(path) - 1 + max(0, len(back) - 1)
+            watched.links = [*itertools.pairwise(path), *itertools.pairwise(back)]
             defect = self._judge_path(watched, path, back, now)
         else:
             watched.travelled = 0
@@ -183,9 +220,8 @@ class RouteChecks:
         """Judge a path that delivers."""
         graph = self._graph
         if graph.loss and watched.has_clean_path:
-            links = itertools.chain(itertools.pairwise(path), itertools.pairwise(back))
             # A one-way flow loses nothing on a link that is lossy in the other direction.
-            lossy = next((link for link in links if link in graph.loss), None)
+            lossy = next((link for link in watched.links if link in graph.loss), None)
             self._track_flapping(watched, lossy, now)
             if lossy is not None:
                 return Defect("lossy-path", f"{_text(path)} uses {_text([*lossy])}")

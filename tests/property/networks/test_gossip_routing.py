@@ -15,7 +15,7 @@ from podwire.agents.gossip.core.settings import GossipSettings
 from tests.routing_judge.cases import THEMES, case_of
 from tests.routing_judge.changes import Case, Change, Flow, Kind, Step
 from tests.routing_judge.families import FAMILIES
-from tests.routing_judge.graph import both_ways
+from tests.routing_judge.graph import Flap, both_ways
 from tests.routing_judge.host import FIRST_IP
 from tests.routing_judge.report import describe
 from tests.routing_judge.runner import run_case
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 CUT = Change(Kind.CUT, links=both_ways([(0, 1)]))
 LOSS = Change(Kind.LOSS, links=both_ways([(0, 1)]), value=0.2)
+FLAP = Change(Kind.FLAP, links=both_ways([(0, 1)]), flap=Flap(2.0, 1.0))
 TUNNEL_DROP = Change(Kind.DROP_TUNNEL, links=((1, 0),))
 
 
@@ -48,6 +49,12 @@ def test_each_kind_of_change_meets_its_criteria(seed: int, theme: str) -> None:
     assert_passes(seed, 4 if "loss" in theme else 5, "mesh", theme)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("flap", [Flap(0.5, 0.25), Flap(2.0, 1.0), Flap(10.0, 5.0)], ids=str)
+def test_a_flapping_link_is_avoided_until_it_is_stable(flap: Flap) -> None:
+    assert not violated(FLAP._replace(flap=flap), FLAP._replace(flap=None))
+
+
 def violated(*changes: Change, theme: str = "", **options: Any) -> set[str]:
     """Return the criteria that four nodes violate, with echoes between the first two."""
     steps = (Step(flows=(Flow(0, 1),)), *(Step((change,)) for change in changes))
@@ -59,6 +66,7 @@ def violated(*changes: Change, theme: str = "", **options: Any) -> set[str]:
     [
         (CUT, "undelivered"),
         (TUNNEL_DROP, "undelivered"),
+        (FLAP, "flapping-link"),
         (LOSS, "lossy-path"),
     ],
     ids=str,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
 from collections import defaultdict
@@ -15,12 +16,14 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from podwire import Cluster
-    from tests.routing_judge.graph import Graph
+    from tests.routing_judge.graph import Flap, Graph, Link
 
     # A fault's identity, and the function that returns its block.
     Fault = tuple[tuple[object, ...], Callable[[], AbstractAsyncContextManager[None]]]
 
 IP_IN_IP = "4"
+# Keeps rounding errors from waking a flapping link just before its change.
+MARGIN_S = 1e-6
 
 
 async def run_on(cluster: Cluster, node: int, command: str) -> str:
@@ -31,9 +34,12 @@ async def run_on(cluster: Cluster, node: int, command: str) -> str:
 
 
 class Faults:
-    """``addresses`` are the nodes' IPv4 addresses."""
+    """``addresses`` are the nodes' IPv4 addresses, and ``now`` is the clock of the checks."""
 
-    def __init__(self, cluster: Cluster, addresses: Mapping[int, str]) -> None:
+    def __init__(
+        self, cluster: Cluster, addresses: Mapping[int, str], now: Callable[[], float]
+    ) -> None:
+        self._now = now
         self._cluster = cluster
         self._addresses = addresses
         self._active: dict[tuple[object, ...], AbstractAsyncContextManager[None]] = {}
@@ -71,8 +77,29 @@ class Faults:
         yield
         await run_on(self._cluster, node, f"iptables -D {rule} -j DROP")
 
+    @contextlib.asynccontextmanager
+    async def _flapping(self, link: Link, flap: Flap) -> AsyncIterator[None]:
+        has_ended = asyncio.Event()
+
+        async def alternate() -> None:
+            while not has_ended.is_set():
+                async with contextlib.AsyncExitStack() as stack:
+                    if flap.is_down(self._now()):
+                        cut = self._cluster.cut(*map(name_of, link), one_way=True)
+                        await stack.enter_async_context(cut)
+                    with contextlib.suppress(TimeoutError):
+                        phase_s = flap.next_change_s(self._now()) + MARGIN_S
+                        await asyncio.wait_for(has_ended.wait(), phase_s)
+
+        task = asyncio.create_task(alternate())
+        yield
+        has_ended.set()
+        await task
+
     def _link_faults(self, graph: Graph) -> Iterator[Fault]:
         """Yield one fault for each sender and effect, with all its receivers."""
+        for link, flap in graph.flaps.items():
+            yield (link, flap), partial(self._flapping, link, flap)
         receivers: dict[tuple[int, float, float], list[str]] = defaultdict(list)
         for link in itertools.permutations(range(graph.size), 2):
             loss = 1.0 if link in graph.cuts else graph.loss.get(link, graph.uniform_loss)

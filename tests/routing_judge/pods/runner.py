@@ -53,8 +53,8 @@ class _Run:
         self._cluster = cluster
         self._result = result
         self._graph = Graph(result.case.nodes)
-        self._faults = Faults(cluster, addresses)
         self._tables = Tables(cluster, self._graph, addresses)
+        self._faults = Faults(cluster, addresses, lambda: self._tables.now)
         self._echoes = Echoes(cluster)
         self._referee = Referee(self._tables, result)
 
@@ -81,7 +81,7 @@ class _Run:
             )
             await asyncio.sleep(remaining_s if 0.01 < remaining_s < CHECK_S else CHECK_S)
             await self._read_tables()
-        if step.interrupted_after_s is None and not self._graph.uniform_loss:
+        if step.interrupted_after_s is None and not (self._graph.uniform_loss or self._graph.flaps):
             self._check_packets()
         self._echoes.missing.clear()
 
