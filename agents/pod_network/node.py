@@ -240,8 +240,8 @@ class NodeNetwork:
     def link_problems(self) -> Mapping[str, str]:
         """Map each node whose direct link does not work to the problem, for ``podwire diagnose``.
 
-        A problem is "down", "lossy", "no-tunnel" (probes pass, but tunnel packets do not) or
-        "no-forwarding" (that node does not relay).  It is enough if one end reports a link.
+        A problem is "down", "lossy", "flapping", "no-tunnel" (probes pass, but tunnel packets do
+        not) or "no-forwarding" (that node does not relay).  It is enough if one end reports a link.
         """
         return {}
 

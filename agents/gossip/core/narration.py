@@ -25,6 +25,10 @@ MAX_NAMED: Final = 3
 _PROBLEMS: Final = {
     LinkProblem.DOWN: ("its link to {} is down", "its links to {} are down"),
     LinkProblem.LOSSY: ("its link to {} is lossy", "its links to {} are lossy"),
+    LinkProblem.FLAPPING: (
+        "its link to {} has been flapping",
+        "its links to {} have been flapping",
+    ),
     LinkProblem.NO_TUNNEL: ("its tunnel to {} is down", "its tunnels to {} are down"),
     LinkProblem.NO_FORWARDING: ("{} does not relay packets", "{} do not relay packets"),
 }

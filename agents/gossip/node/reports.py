@@ -33,6 +33,7 @@ STATES: Final = {
 _LINK_PROBLEMS: Final = {
     LinkProblem.DOWN: "no response on the direct link",
     LinkProblem.LOSSY: "the direct link loses packets",
+    LinkProblem.FLAPPING: "the direct link has failed repeatedly",
     LinkProblem.NO_TUNNEL: "the direct link drops the tunnel's packets",
 }
 # A line of the status names this many nodes; more with the same first relay share a line.
@@ -129,6 +130,8 @@ def _why_avoided(membership: Membership, name: str) -> str:
         report = parse_report(reporter.meta) or NO_PROBLEMS
         if other.ip in report.down:
             return _LINK_PROBLEMS[LinkProblem.DOWN]
+        if other.ip in report.flapping:
+            return _LINK_PROBLEMS[LinkProblem.FLAPPING]
         if other.ip in report.lossy:
             return _LINK_PROBLEMS[LinkProblem.LOSSY]
         if other.ip in report.no_tunnel:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 LINK_PROBLEMS: Final = {
     "down": "does not pass the nodes' probes",
     "lossy": "loses many packets",
+    "flapping": "has failed repeatedly",
     "no-tunnel": "passes probes but no tunnel packets",
     "no-forwarding": "leads to a node that does not forward packets",
 }

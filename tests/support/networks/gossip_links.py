@@ -11,6 +11,7 @@ import random
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from podwire.agents.gossip.core.links.flaps import FlapDamper
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.monitor import LinkMonitor
@@ -67,6 +68,7 @@ class Neighborhood:
             notify_relay=self.notified.append,
             interval_s=1.0,
         )
+        self.flaps = FlapDamper(self.graph, self.pinger, self.policy, self.links)
         self._acks: list[tuple[float, int]] = []
         self._counts: Counter[int] = Counter()
 
@@ -104,7 +106,7 @@ class Neighborhood:
 
     def run(self, seconds: float) -> None:
         end = self.now + seconds
-        parts = (self.links, self.tunnels, self.pinger)
+        parts = (self.links, self.tunnels, self.flaps, self.pinger)
         while True:
             ack_at = self._acks[0][0] if self._acks else math.inf
             timer_at = min(part.get_timer() for part in parts)
@@ -133,7 +135,14 @@ class Neighborhood:
     def link_overdue(self, address: int, now: float) -> None:
         self.overdue.setdefault(address, now)
 
+    def link_faltered(self, address: int, now: float) -> None:
+        self.flaps.link_faltered(address, now)
+
+    def link_failed(self, address: int, now: float) -> None:
+        self.flaps.link_failed(address, now)
+
     def link_recovered(self, address: int, now: float) -> None:
+        self.flaps.link_recovered(address, now)
         self.recovered.append(address)
 
     def is_accused_by_others(self, address: int) -> bool:

@@ -51,6 +51,12 @@ class LinkListener(Protocol):
     def link_overdue(self, address: int, now: float) -> None:
         """The neighbor is silent, and may have died."""
 
+    def link_faltered(self, address: int, now: float) -> None:
+        """The link works, but is suspected of loss, or has been lossy until now."""
+
+    def link_failed(self, address: int, now: float) -> None:
+        """The link has gone down."""
+
     def link_recovered(self, address: int, now: float) -> None:
         """The link was down, and is not any more."""
 
@@ -281,6 +287,8 @@ class LinkMonitor:
     def _observe(self, link: Link, now: float) -> None:
         address = link.route.target
         is_answered = link.answered_at == now
+        if is_answered and self._has_faltered(link):
+            self._listener.link_faltered(address, now)
         if link.state is not self._recorded_state(address):
             self._record_state(link, now)
         if is_answered or link.state is LinkState.DOWN:
@@ -299,6 +307,12 @@ class LinkMonitor:
             self._listener.link_overdue(address, now)
         if is_answered and link.round_trip.is_negligible and self.is_healthy(address):
             self.forget(address, now)
+
+    def _has_faltered(self, link: Link) -> bool:
+        address = link.route.target
+        if link.is_measuring:
+            return not self._survey.is_waiting_for(address)
+        return link.state is LinkState.UP and address in self.lossy
 
     def _may_have_died(self, link: Link) -> bool:
         """True unless loss, a larger failure or a sign of life explains a link's silence."""
@@ -323,6 +337,7 @@ class LinkMonitor:
         self.has_changes = True
         if link.state is LinkState.DOWN:
             self.down.add(address)
+            self._listener.link_failed(address, now)
             self._sweep_after_failure(link, now)
         elif link.state is LinkState.LOSSY:
             self.lossy.add(address)

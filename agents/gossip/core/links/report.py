@@ -38,12 +38,15 @@ class LinkProblem(enum.StrEnum):
     NO_TUNNEL = "no-tunnel"
     # The link works, but the neighbor does not relay packets.
     NO_FORWARDING = "no-forwarding"
+    # The link has failed repeatedly, and has not been stable for long since.
+    FLAPPING = "flapping"
 
 
 class Report(NamedTuple):
-    """The addresses of the neighbors with each problem, in the order of ``LinkProblem``.
+    """The addresses of the neighbors with each problem.
 
-    ``slow`` links stay in use, and only extend the time to refute a suspicion.
+    ``slow`` links stay in use, and only extend the time to refute a suspicion.  ``flapping`` links
+    are also listed as ``lossy``, so nodes that do not know the word compute the same paths.
     """
 
     down: frozenset[int] = frozenset()
@@ -51,6 +54,7 @@ class Report(NamedTuple):
     no_tunnel: frozenset[int] = frozenset()
     no_forwarding: frozenset[int] = frozenset()
     slow: frozenset[int] = frozenset()
+    flapping: frozenset[int] = frozenset()
 
     @property
     def is_empty(self) -> bool:
@@ -59,9 +63,10 @@ class Report(NamedTuple):
 
     def problems(self) -> dict[int, LinkProblem]:
         """Return the problem of each listed address."""
+        groups = (self.down, self.lossy, self.no_tunnel, self.no_forwarding, self.flapping)
         return {
             address: problem
-            for problem, addresses in zip(LinkProblem, self, strict=False)
+            for problem, addresses in zip(LinkProblem, groups, strict=True)
             for address in sorted(addresses)
         }
 
@@ -72,7 +77,7 @@ class Report(NamedTuple):
 
 NO_PROBLEMS: Final = Report()
 # The word for each field of a report.
-_WORDS: Final = (*LinkProblem, "slow")
+_WORDS: Final = tuple(name.replace("_", "-") for name in Report._fields)
 
 
 @functools.lru_cache(MAX_PARSED)

@@ -10,6 +10,7 @@ from podwire.agents.gossip.core.links.accusations import Accusations
 from podwire.agents.gossip.core.links.advertiser import Advertiser
 from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.earlier_release import SingleRelays
+from podwire.agents.gossip.core.links.flaps import FlapDamper
 from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.knowledge import RoutingKnowledge
@@ -97,7 +98,8 @@ class Router:
         self._flooding = Flooding(graph, self._links)
         self._digests = Digests(graph, rng)
         self._merges = Merges(graph, self._links, policy)
-        self._advertiser = Advertiser(graph, self._links, self._tunnels)
+        self._flaps = FlapDamper(graph, pinger, policy, self._links)
+        self._advertiser = Advertiser(graph, self._links, self._tunnels, self._flaps)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
@@ -155,9 +157,18 @@ class Router:
         if address in self._graph.nodes and not self._graph.is_suspected(address):
             self._prober.probe(self._graph.nodes[address].name, now, at_most=MAX_WITHHELD)
 
+    def link_faltered(self, address: int, now: float) -> None:
+        """See ``LinkListener``."""
+        self._flaps.link_faltered(address, now)
+
+    def link_failed(self, address: int, now: float) -> None:
+        """See ``LinkListener``."""
+        self._flaps.link_failed(address, now)
+
     def link_recovered(self, address: int, now: float) -> None:
         """Exchange the state with a node on the other side of a partition that has ended."""
         self._digests.compare_with(address)
+        self._flaps.link_recovered(address, now)
         self._merges.link_recovered(address, now)
 
     def is_accused_by_others(self, address: int) -> bool:
@@ -214,6 +225,7 @@ class Router:
         if not released and not address:
             return
         self._links.forget(released, now)
+        self._flaps.forget(released)
         if address in graph.failed:
             # A node that has left tests no links.
             if graph.own in graph.nodes:
@@ -284,9 +296,11 @@ class Router:
         }
         busy, unbalanced, silent = self._traffic[family].observe(by_address, now)
         for address in unbalanced:
+            self._flaps.neighbor_is_unbalanced(address, now)
             self.knowledge.neighbor_is_unbalanced(address, now)
         for address in busy:
             self.knowledge.neighbor_is_busy(address, now)
+            self._flaps.neighbor_is_busy(address, now)
             self._tunnels.neighbor_is_busy(address, family, now)
         for address in silent:
             if address not in self._links.down:
@@ -345,6 +359,7 @@ class Router:
             self._pinger.get_timer(),
             self._links.get_timer(),
             self._tunnels.get_timer(),
+            self._flaps.get_timer(),
             self._flooding.send_at,
             self._digests.send_at,
             self._merges.next_at,
@@ -372,6 +387,7 @@ class Router:
                 self._links.check(address, now)
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
+        self._flaps.handle_timer(now)
         self._pinger.handle_timer(now)
         if self._merges.next_at <= now and (partner := self._merges.take(now)) is not None:
             self._exchange_state(partner.ip, partner.port, now)

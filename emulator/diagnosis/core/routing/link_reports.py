@@ -24,12 +24,14 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.routing.links import Link
 
+_FLAPPING: Final = "flapping"
 _NO_FORWARDING: Final = "no-forwarding"
 _NO_TUNNEL: Final = "no-tunnel"
 # The predicates of ``LINK_PROBLEMS`` for several links.
 _PLURAL_PROBLEMS: Final = {
     "down": "do not pass the nodes' probes",
     "lossy": "lose many packets",
+    _FLAPPING: "have failed repeatedly",
     _NO_TUNNEL: "pass probes but no tunnel packets",
 }
 # Any other problem breaks both the traffic of pods and the exchange of routes.
@@ -145,8 +147,10 @@ def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
         # The subject stays the same when the other end reports the link too.
         node, peer = links[0]
         consequence = _consequence(reports[0].problem, links, evidence)
+        is_flapping = reports[0].problem == _FLAPPING
+        condition = "has been stable for half a minute" if is_flapping else "is probed again"
         remedy = (
-            "If the link was just repaired, wait until it is probed again; otherwise check the "
+            f"If the link was just repaired, wait until it {condition}; otherwise check the "
             "firewalls and routes of both ends: "
             f"{on_node(node, [_SHOW_SETTINGS])} && {on_node(peer, [_SHOW_SETTINGS])}"
         )

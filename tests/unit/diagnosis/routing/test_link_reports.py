@@ -52,6 +52,7 @@ def test_a_link_has_the_same_finding_whichever_end_reports_it(pairs: list[str]) 
 @pytest.mark.parametrize(
     ("problem", "one", "several"),
     [
+        ("flapping", "has failed repeatedly", "have failed repeatedly"),
         ("lossy", "loses many packets", "lose many packets"),
         ("future", "is reported as future", "are reported as future"),
     ],

@@ -20,6 +20,8 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 FIRST = parse_ip("127.5.1.1")
 TAGS = NodeTags(parse_ip("172.17.4.201"), (Prefix.parse("10.244.0.0/24"),), 8472, 8473)
 META = TAGS.emit()
+# A flapping link is also lossy.
+DISJOINT_PROBLEMS = [problem for problem in LinkProblem if problem is not LinkProblem.FLAPPING]
 
 
 def test_a_node_starts_with_the_report_that_all_links_work() -> None:
@@ -34,9 +36,9 @@ def test_addresses_are_a_bitmap_from_the_first_one() -> None:
     assert parse_tags(meta)["links"] == "down:127.5.1.3/d,127.5.9.1/1 no-forwarding:127.5.1.1/1"
 
 
-@given(st.dictionaries(st.integers(FIRST, FIRST + 299), st.sampled_from(LinkProblem)))
+@given(st.dictionaries(st.integers(FIRST, FIRST + 299), st.sampled_from(DISJOINT_PROBLEMS)))
 def test_any_report_on_300_nodes_survives(problems: dict[int, LinkProblem]) -> None:
-    groups = ({peer for peer in problems if problems[peer] is kind} for kind in LinkProblem)
+    groups = ({peer for peer in problems if problems[peer] is kind} for kind in DISJOINT_PROBLEMS)
     report = Report(*map(frozenset, groups))
     meta = with_report(META, report)
     assert parse_report(meta) == report

@@ -15,8 +15,9 @@ from podwire.agents.gossip.core.messages import MAX_META, Alive, Dead, Ping, Sus
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags, parse_tags
+from podwire.agents.gossip.node.reports import path_faults
 from tests.routing_judge.changes import Flow
-from tests.routing_judge.graph import Graph, both_ways
+from tests.routing_judge.graph import Flap, Graph, both_ways
 from tests.routing_judge.host import FIRST_IP
 from tests.routing_judge.network import Network
 from tests.routing_judge.traffic import start_flow
@@ -65,6 +66,20 @@ def test_one_cut_costs_one_update_from_each_end_and_one_more_when_it_heals() -> 
     run(network, 2)
     assert network.link_updates == 4
     assert not any(host.member.next_hops for host in network.hosts.values())
+
+
+def test_a_flapping_link_is_also_advertised_as_lossy_and_serves_as_the_only_path() -> None:
+    network = started(3, (0, 1))
+    network.graph.flaps[0, 1] = Flap(period_s=1.4, down_s=0.4)
+    run(network, 20)
+    tags = parse_tags(member(network, 0).own.meta)
+    assert tags["links"] == "lossy:127.42.0.2/1 flapping:127.42.0.2/1"
+    assert path_faults(member(network, 1)) == [
+        "node-0 is reachable through node-2: the direct link has failed repeatedly"
+    ]
+    cut(network, [(0, 2)])
+    run(network, 5)
+    assert member(network, 0).next_hops == {"node-2": "node-1"}
 
 
 def test_a_line_is_found_without_any_traffic() -> None:

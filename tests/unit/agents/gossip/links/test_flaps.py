@@ -1,0 +1,122 @@
+"""Which failures make a link count as flapping, and what finding them costs."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.agents.gossip.core.links.flaps import HOLD_DOWN_S, MAX_WATCHES, PROBATION_S
+from tests.support.networks.gossip_links import Neighborhood
+from tests.support.networks.gossip_values import node
+
+
+def advertised_outage(near: Neighborhood, seconds: float = 5.0) -> None:
+    """Take the link to node 2 down, and run until it has recovered."""
+    near.cut(2)
+    near.update(node(1, down=[2]))
+    near.run(seconds)
+    near.silent.clear()
+    near.run(1.5)
+    near.update(node(1))
+    assert not near.links.down
+
+
+def short_outage(near: Neighborhood) -> None:
+    near.silent.add(2)
+    near.run(0.15)
+    near.silent.clear()
+    near.run(2)
+
+
+def watched() -> Neighborhood:
+    """Return a neighborhood in which node 2 carries traffic, and has missed a probe."""
+    near = Neighborhood()
+    near.flaps.neighbor_is_busy(2, near.now)
+    near.links.measure(2, near.now)
+    near.run(2)
+    return near
+
+
+@pytest.mark.parametrize(
+    ("up_s", "down_s", "flapping"), [(1, 5, {2}), (10, 5, {2}), (13, 5, set()), (1, 35, set())]
+)
+def test_a_link_is_flapping_after_a_second_outage_within_its_probation(
+    up_s: float, down_s: float, flapping: set[int]
+) -> None:
+    near = Neighborhood()
+    advertised_outage(near)
+    assert not near.flaps.flapping_links()
+    near.run(up_s)
+    advertised_outage(near, down_s)
+    assert near.flaps.flapping_links() == flapping
+
+
+def test_a_peer_that_restarts_repeatedly_has_no_flapping_link() -> None:
+    near = Neighborhood()
+    for _ in range(3):
+        near.cut(2)
+        near.silent.clear()
+        near.run(2)
+    assert (near.recovered, near.flaps.flapping_links()) == ([2, 2, 2], set())
+
+
+def test_an_idle_link_is_released_without_any_ping() -> None:
+    near = Neighborhood()
+    advertised_outage(near)
+    advertised_outage(near)
+    near.pinged()
+    near.run(HOLD_DOWN_S + PROBATION_S)
+    assert (near.pinged(), near.flaps.flapping_links()) == ([], set())
+
+
+def test_short_outages_keep_a_link_flapping_until_it_passes_a_probation() -> None:
+    near = watched()
+    for _ in range(5):
+        short_outage(near)
+        near.run(8)
+        assert near.flaps.flapping_links() == {2}
+    near.run(15)
+    near.pinged()
+    near.run(10)
+    assert (near.pinged(), near.flaps.flapping_links()) == ([], set())
+
+
+def test_random_loss_and_sudden_latency_are_no_outages() -> None:
+    lossy, slow = watched(), watched()
+    lossy.lossy.add(2)
+    slow.delays[2] = 2.0
+    for near in (lossy, slow):
+        near.run(10)
+        assert not near.flaps.flapping_links()
+
+
+def unbalanced(near: Neighborhood, seconds: int) -> None:
+    for _ in range(seconds):
+        near.flaps.neighbor_is_busy(2, near.now)
+        near.flaps.neighbor_is_unbalanced(2, near.now)
+        near.run(1)
+
+
+def test_one_way_traffic_costs_one_watch() -> None:
+    near = Neighborhood()
+    unbalanced(near, 5)
+    assert not near.pinged()
+    unbalanced(near, 60)
+    assert 100 < len(near.pinged()) < 160
+
+
+def test_unbalanced_traffic_does_not_count_as_a_first_failure() -> None:
+    near = Neighborhood()
+    unbalanced(near, 8)
+    short_outage(near)
+    assert not near.flaps.flapping_links()
+    short_outage(near)
+    assert near.flaps.flapping_links() == {2}
+
+
+def test_only_a_few_links_are_watched_at_a_time() -> None:
+    near = Neighborhood(10)
+    for neighbor in near.links.neighbors():
+        near.flaps.neighbor_is_busy(neighbor, near.now)
+        near.flaps.link_faltered(neighbor, near.now)
+    near.run(2)
+    assert len(set(near.pinged())) == MAX_WATCHES
