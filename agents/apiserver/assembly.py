@@ -75,7 +75,8 @@ class Assembly:
         on_request = [] if config.always_serves_metrics else measured
         registry = self.registry = Registry(kind for kind in kinds if kind not in on_request)
         roots = tuple(sorted({root.root for root in config.storage_roots.values()}))
-        cache = self.cache = Cache(store, env.log, roots)
+        views = [view for root in config.storage_roots.values() for view in root.views]
+        cache = self.cache = Cache(store, env.log, roots, views)
         workers = self.workers = WorkerPool(enabled=config.has_threads)
         objects = Objects(cache, store, env.clock.time, env.rng, config.admissions, workers)
         self.objects = objects

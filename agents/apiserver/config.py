@@ -73,16 +73,32 @@ class UserInfo:
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
+class StorageView(NamedTuple):
+    """A read-only, cluster-scoped resource that shows another program's JSON records in etcd."""
+
+    plural: str
+    # Of the records' keys; it is outside all roots, and also names the resource's directory.
+    prefix: str
+    # Returns the name of a key's object, or "" if the key has none.
+    name_of: Callable[[str], str]
+    # Returns the object of a key and its value, or None if the value is invalid.
+    convert: Callable[[str, Object], Object | None]
+    # For a client that tries to write: why it cannot, and what to do instead.
+    advice: str
+
+
 @dataclass(frozen=True, slots=True)
 class StorageRoot:
     """Where custom resources of a group are kept, if not below ``/registry/``.
 
     An object's key is ``<root><plural>/[<namespace>/]<name>``; ``root`` ends in a slash.
-    ``api_version`` is the apiVersion of stored objects.
+    ``api_version`` is the apiVersion of stored objects.  ``views`` are the group's resources that
+    are not stored there.
     """
 
     root: str
     api_version: str
+    views: tuple[StorageView, ...] = ()
 
 
 class FrontProxy(NamedTuple):

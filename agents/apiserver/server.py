@@ -344,6 +344,9 @@ class ApiServer:
     async def _call(self, call: Call, proxied_path: list[str]) -> web.StreamResponse:
         request, resource = call.request, call.resource
         namespace, name, subresource = call.namespace, call.name, call.subresource
+        if resource.read_only and request.method not in ("GET", "HEAD"):
+            text = f"{resource.group_resource} are read-only: {resource.read_only}"
+            raise StatusError(405, "MethodNotAllowed", text)
         if resource.strategy.review is not None:
             return await self._review(call, resource.strategy.review)
         if resource is BINDING:

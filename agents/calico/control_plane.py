@@ -5,7 +5,9 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.apiserver.config import StorageRoot, ValidationResult
+from podwire.agents.apiserver.config import StorageRoot, StorageView, ValidationResult
+from podwire.agents.calico.ipam.core import objects
+from podwire.agents.calico.ipam.core.model import BLOCK_PREFIX, HOST_PREFIX
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
@@ -31,6 +33,19 @@ if TYPE_CHECKING:
 CONTROLLERS: Final = "calico-kube-controllers"
 # Of one converted policy, which has a rule for each peer and protocol; etcd accepts 1.5 MiB.
 MAX_CONVERTED_BYTES: Final = 1400 * 1024
+_READ_ONLY: Final = (
+    "they show the records of Calico's IPAM in etcd; to free an address, use "
+    "'podwire calicoctl ipam release --ip=ADDRESS'"
+)
+# By kind.
+IPAM_VIEWS: Final = {
+    "BlockAffinity": StorageView(
+        "blockaffinities", HOST_PREFIX, objects.affinity_name, objects.affinity_object, _READ_ONLY
+    ),
+    "IPAMBlock": StorageView(
+        "ipamblocks", BLOCK_PREFIX, objects.block_name, objects.block_object, _READ_ONLY
+    ),
+}
 
 
 async def has_node(etcd: EtcdClient, name: str) -> bool:
@@ -74,8 +89,10 @@ class CalicoControlPlane(ControlPlaneNetwork):
             setting = "serviceLoadBalancerIPs of the BGPConfiguration default"
             self.service_routes = NetworkRoutes(kind, _balancer_ranges, setting)
         self.definitions = crds.definitions()
-        self.default_definitions = DEFINITIONS
-        self.storage_roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
+        of_views = (crds.definition(kind, view.plural) for kind, view in IPAM_VIEWS.items())
+        self.default_definitions = (*DEFINITIONS, *of_views)
+        root = StorageRoot(resources.ROOT, resources.API_VERSION, tuple(IPAM_VIEWS.values()))
+        self.storage_roots = {crds.GROUP: root}
         self.admissions = {
             crds.GROUP: functools.partial(calico_admission, families=families),
             POLICY_GROUP: cluster_policy_admission,

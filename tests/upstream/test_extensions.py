@@ -238,23 +238,26 @@ def test_a_users_webhook_is_called_for_calicos_kinds(cluster: Podwire) -> None:
 
 def test_a_users_definitions_replace_add_and_remove_kinds(cluster: Podwire) -> None:
     apply(cluster, network_set("kept"))
-    replacement = crds.definition("GlobalNetworkSet")
+    replacement = crds.definition("GlobalNetworkSet", "globalnetworksets")
     replacement["spec"]["names"]["shortNames"] = ["gns"]
     replacement["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = "Mine."
     apply(cluster, replacement, "--server-side")
     wait_for("the short name", lambda: "gns" in cluster.kubectl("api-resources").out, 30)
     assert "kept" in cluster.kubectl("get", "gns").out
 
-    added = crds.definition("GlobalNetworkSet")
-    added["metadata"]["name"] = f"caliconodestatuses.{CALICO}"
-    added["spec"]["names"] = {"kind": "CalicoNodeStatus", "plural": "caliconodestatuses"}
-    apply(cluster, added)
+    apply(cluster, crds.definition("CalicoNodeStatus", "caliconodestatuses"))
     wait_for("the new kind", lambda: "caliconodestatuses" in cluster.kubectl("api-resources").out)
     assert "No resources" in cluster.kubectl("get", "caliconodestatuses").err
 
     cluster.kubectl("delete", f"crd/globalnetworksets.{CALICO}")
     wait_for("its objects", lambda: in_datastore(cluster, "globalnetworksets") == [])
     apply(cluster, network_set("still-served"))
+
+
+def test_blocks_are_served_read_only(cluster: Podwire) -> None:
+    assert "affinity: host:node-1" in cluster.kubectl("get", "ipamblocks", "-o", "yaml").out
+    assert "confirmed" in cluster.kubectl("describe", "blockaffinities").out
+    assert "are read-only" in cluster.kubectl("delete", "ipamblocks", "--all", check=False).err
 
 
 def test_no_write_is_lost_while_the_api_service_is_missing(cluster: Podwire) -> None:

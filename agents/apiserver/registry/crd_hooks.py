@@ -58,10 +58,9 @@ class DefinitionHooks(Hooks):
 
     def _instances(self, definition: Object) -> list[tuple[ResourceType, str]]:
         """Return every object of a custom resource, as (resource, key)."""
-        # All versions share one directory.
         return [
             (resource, key)
-            for resource in crds.resources_of(definition, self._roots)[:1]
+            for resource in crds.owned_resources(definition, self._roots)
             for key in self._objects.bucket(resource).order()
         ]
 

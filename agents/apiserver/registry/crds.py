@@ -66,6 +66,7 @@ _STRATEGY: Final = Strategy(
     status_metadata=(),
     allow_unconditional_update=False,
 )
+_READ_VERBS: Final = ("get", "list", "watch")
 # Keeps a definition that is being deleted until the last of its objects is gone.
 CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
 
@@ -183,7 +184,19 @@ def resources_of(
                 strategy=_strategy(schema) if root is None else _STRATEGY,
             )
         )
+    for view in root.views if root else ():
+        if view.plural == plural:
+            return [
+                each._replace(storage=view.prefix, verbs=_READ_VERBS, read_only=view.advice)
+                for each in out
+            ]
     return out
+
+
+def owned_resources(definition: Object, roots: Mapping[str, StorageRoot]) -> list[ResourceType]:
+    """Return the resource, if any, whose objects are deleted together with a definition."""
+    # All versions share one directory.
+    return [each for each in resources_of(definition, roots)[:1] if not each.read_only]
 
 
 def _with_defaults(
@@ -326,6 +339,7 @@ class Definitions:
     def documents(self) -> tuple[bytes, ...]:
         """The documents for OpenAPI v2, which built-in definitions would slow for all clusters."""
         skipped = {each["spec"]["group"] for each in (self._built_in | self._defaults).values()}
+        skipped -= self.roots.keys()  # These groups also have stored definitions.
         return tuple(each.data for key, each in self._documents.items() if key[0] not in skipped)
 
 

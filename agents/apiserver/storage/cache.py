@@ -4,6 +4,8 @@ One watch gives one order of events and one current revision, which is the resou
 list.  Besides ``/registry/`` it may follow the key prefixes of a pod network's resources.  Objects
 and events are encoded once for all watchers (see ``watchers.py``).  A read waits until the cache
 has this server's latest write, so clients read their own writes.
+
+The records of a ``StorageView`` become objects as they enter the cache.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.cpython.memory import trim
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.status import (
     expired,
     too_large_revision,
@@ -38,8 +41,9 @@ from podwire.etcd.client import list_and_watch, prefix_end
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterable
 
+    from podwire.agents.apiserver.config import StorageView
     from podwire.agents.apiserver.storage.selection import Selection
     from podwire.agents.apiserver.storage.store import Change, Store, Stored, Written
     from podwire.agents.apiserver.storage.watchers import Deliver
@@ -166,10 +170,17 @@ class Bucket:
 class Cache:
     """All buckets and the revision they have reached."""
 
-    def __init__(self, store: Store, log: logging.Logger, roots: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self,
+        store: Store,
+        log: logging.Logger,
+        roots: tuple[str, ...] = (),
+        views: Iterable[StorageView] = (),
+    ) -> None:
         """``roots`` are key prefixes in addition to ``/registry/``, ending in a slash."""
         self._store = store
         self._roots = tuple(root.encode() for root in roots)
+        self._views = {view.prefix.encode(): view for view in views}
         self._log = log
         self._buckets: dict[str, Bucket] = {}
         self._waiting = Revisions(FRESH_TIMEOUT_S)
@@ -210,7 +221,7 @@ class Cache:
 
     async def _load(self) -> int:
         stored, revision = await self._store.load(PREFIX)
-        for root in self._roots:
+        for root in (*self._roots, *self._views):
             # The watch repeats changes between the two reads.
             stored += (await self._store.load(root))[0]
         for bucket in self._buckets.values():
@@ -228,9 +239,34 @@ class Cache:
         return revision
 
     def _take(self, item: Stored) -> None:
-        if self._is_readable(item.key, item.value):
+        if view := self._view_of(item.key):
+            name, value = self._converted(view, item.key, item.value)
+            if value is not None:
+                self.bucket(view.prefix).entries[name] = Entry(name, value, item.revision)
+        elif self._is_readable(item.key, item.value):
             directory, key = self._split(item.key)
             self.bucket(directory).entries[key] = Entry(key, item.value, item.revision)
+
+    def _view_of(self, key: bytes) -> StorageView | None:
+        for prefix, view in self._views.items():
+            if key.startswith(prefix):
+                return view
+        return None
+
+    def _converted(
+        self, view: StorageView, key: bytes, value: bytes | None
+    ) -> tuple[str, bytes | None]:
+        """Return the name and the encoded object of a record; None if it has no object."""
+        path = key.decode("utf-8", "replace")
+        name = view.name_of(path)
+        if not name or value is None:
+            return name, None
+        record = decode(value)
+        obj = None if record is None else view.convert(path, record)
+        if obj is None:
+            self._log.warning("skipping %s: the value is invalid for %s", path, view.plural)
+            return name, None
+        return name, dump_json(obj)
 
     def _is_readable(self, key: bytes, value: bytes) -> bool:
         """False for a value that is no Kubernetes object, as other programs may write below a root.
@@ -243,13 +279,15 @@ class Cache:
         return False
 
     async def _follow(self, start_revision: int) -> None:
-        first = min((PREFIX, *self._roots))
-        end = prefix_end(max((PREFIX, *self._roots)))
+        prefixes = (PREFIX, *self._roots, *self._views)
+        first, end = min(prefixes), prefix_end(max(prefixes))
         async with self._store.watch(first, end, start_revision) as batches:
             async for changes, revision in batches:
                 for change in changes:
                     if change.key.startswith((PREFIX, *self._roots)):
                         self._apply(change)
+                    elif view := self._view_of(change.key):
+                        self._apply_to_view(view, change)
                 self.revision = max(self.revision, revision)
                 self._waiting.reached(self.revision)
 
@@ -266,11 +304,23 @@ class Cache:
             self.on_root_event(directory, event)
         # Heartbeats replace what they free.
         self._events += not directory.endswith("/leases")
-        if self._settling is None:
-            self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
+        self._settle_later()
         notify = self.on_change.get(directory)
         if notify is not None:
             notify()
+
+    def _apply_to_view(self, view: StorageView, change: Change) -> None:
+        self.revision = max(self.revision, change.revision)
+        name, value = self._converted(view, change.key, change.value)
+        if value is None:
+            self.bucket(view.prefix).drop(name, change.revision)
+        else:
+            self.bucket(view.prefix).put(Entry(name, value, change.revision))
+        self._settle_later()
+
+    def _settle_later(self) -> None:
+        if self._settling is None:
+            self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
 
     def _own(self, change: Change, value: bytes) -> Entry | None:
         """The entry of a change that this server made; it knows the object."""
@@ -288,7 +338,7 @@ class Cache:
         self._settling = None
         left = [bucket.settle() for bucket in self._buckets.values()]
         if any(left):
-            self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
+            self._settle_later()
         elif self._events >= EVENTS_BEFORE_TRIM:
             self._events = 0
             trim()

@@ -32,23 +32,22 @@ SERVED: Final = (
 )
 
 
-def definition(name: str) -> dict[str, Any]:
+def definition(name: str, plural: str, *, namespaced: bool = False) -> dict[str, Any]:
     """The CustomResourceDefinition of a kind."""
-    kind = KINDS[name]
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{kind.plural}.{GROUP}"},
+        "metadata": {"name": f"{plural}.{GROUP}"},
         "spec": {
             "group": GROUP,
             "names": {
                 "kind": name,
                 "listKind": f"{name}List",
-                "plural": kind.plural,
+                "plural": plural,
                 "singular": name.lower(),
             },
-            "scope": "Namespaced" if kind.namespaced else "Cluster",
+            "scope": "Namespaced" if namespaced else "Cluster",
             "versions": [
                 {
                     "name": VERSION,
@@ -73,4 +72,6 @@ def definition(name: str) -> dict[str, Any]:
 
 def definitions() -> tuple[dict[str, Any], ...]:
     """All of them, in the order of their names."""
-    return tuple(definition(name) for name in SERVED)
+    return tuple(
+        definition(name, KINDS[name].plural, namespaced=KINDS[name].namespaced) for name in SERVED
+    )

@@ -231,6 +231,8 @@ class ResourceType(NamedTuple):
     strategy: Strategy = Strategy()
     # The warning that responses about a deprecated resource carry.
     deprecation: str = ""
+    # Why all writes are rejected; "" if they are not.
+    read_only: str = ""
 
     @property
     def singular(self) -> str:

@@ -104,7 +104,8 @@ class Extensions:
     async def _serve(self, store: Store) -> None:
         config, log = self._config, self._env.log
         roots = config.storage_roots
-        store = RootStore(store, (each.root for each in roots.values()))
+        viewed = [view.prefix for each in roots.values() for view in each.views]
+        store = RootStore(store, [*(each.root for each in roots.values()), *viewed])
         parts = Assembly(_config_of_parts(config), self._env, store)
         configuration = self._webhook_configuration()
         registration = Registration(self._client, config, parts.registry, configuration, log)

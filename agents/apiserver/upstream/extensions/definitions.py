@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.apiserver.registry.crds import resources_of
+from podwire.agents.apiserver.registry.crds import owned_resources
 from podwire.agents.apiserver.upstream.extensions.copies import entry_of
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
@@ -91,8 +91,7 @@ class FollowedDefinitions:
         # Both servers use one etcd, so their revisions are comparable.
         deleted_at = int(definition["metadata"]["resourceVersion"])
         await objects.cache.fresh()
-        # All versions share one directory.
-        for resource in resources_of(definition, self._roots)[:1]:
+        for resource in owned_resources(definition, self._roots):
             for entry in objects.bucket(resource).snapshot():
                 if entry.revision > deleted_at:
                     continue

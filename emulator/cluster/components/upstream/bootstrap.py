@@ -123,7 +123,13 @@ def _allow_all() -> Object:
 
 async def write_definitions(client: RestClient, config: ApiServerConfig) -> None:
     """Create the missing CustomResourceDefinitions; return when they are served."""
-    wanted = (*config.definitions, *config.default_definitions, *METALLB_DEFINITIONS)
+    # The groups with a storage root are aggregated APIs, which serve their defaults themselves.
+    defaults = [
+        each
+        for each in config.default_definitions
+        if each["spec"]["group"] not in config.storage_roots
+    ]
+    wanted = (*config.definitions, *defaults, *METALLB_DEFINITIONS)
     for definition in wanted:
         await _ensure(client, DEFINITIONS, storable(definition), ())
     for name in map(name_of, wanted):
