@@ -392,12 +392,7 @@ class CalicoCni:
 
         The others stay recorded for the next call.
         """
-        directory = self._root / _SANDBOXES
-        dead = sorted(
-            path.stem
-            for path in (directory.glob("*.json") if directory.is_dir() else ())
-            if path.stem not in live
-        )
+        dead = [each for each in self._recorded() if each not in live]
         gone: list[str] = []
         for container_id in dead:
             try:
@@ -408,7 +403,14 @@ class CalicoCni:
                 gone.append(container_id)
         return tuple(gone)
 
+    def connected(self) -> list[str]:
+        """Return the IDs of the sandboxes whose ADD has completed."""
+        return [each for each in self._recorded() if (record := self._load(each)) and record.result]
+
     # Files -------------------------------------------------------------------------------------
+
+    def _recorded(self) -> list[str]:
+        return sorted(path.stem for path in (self._root / _SANDBOXES).glob("*.json"))
 
     def _conf(self) -> CalicoConf:
         path = self._root / CONF_FILE

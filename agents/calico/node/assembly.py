@@ -25,24 +25,20 @@ from podwire.agents.calico.felix.core.state_reader import PREFIXES as FELIX_PREF
 from podwire.agents.calico.felix.core.state_reader import prefixes_alone
 from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
-from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.node.bird import TIMERS, NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
-from podwire.agents.calico.node.registration import once_registered
-from podwire.agents.calico.node.startup import NodeFacts, start_node
+from podwire.agents.calico.node.registration import Registration, address6_of
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.annotations import reported_annotations
-from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
-from podwire.agents.calico.resources.kinds import new_resource, resource_key
+from podwire.agents.calico.resources.kinds import resource_key
 from podwire.agents.calico.settings import bird_ctl
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.agents.kubelet.core.node import node_labels
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 from podwire.emulator.kube.client.rest import RestClient
@@ -50,7 +46,6 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.net.topology import Address
-from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -58,7 +53,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.felix.core.apply import Dataplane
     from podwire.agents.calico.node.inspector import Inspector
-    from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.underlay_map import UnderlayEntry
@@ -70,8 +64,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.userland.shell.context import Command
 
-# Between attempts of calico-node's startup while etcd fails.
-RETRY_S: Final = 0.2
 # Concurrent requests to the API server, for the Namespaces and annotations of new pods.
 MAX_REQUESTS: Final = 2
 
@@ -115,7 +107,10 @@ class CalicoNode(NodeNetwork):
         # The address of Calico's Node, its interface, and the log line that explains the choice.
         self._address = Address(config.ip, config.network.length)
         self._nic, self._detection = machine.nic, ""
-        self._start_again = asyncio.Event()
+        self._registration = Registration(
+            network, machine, self._resources, self._ipam, lambda: self._address
+        )
+        self._has_had_container = False
         try:
             self._detect_address(network.autodetection)
         except UsageError as error:
@@ -178,11 +173,6 @@ class CalicoNode(NodeNetwork):
         tunnels = (tunnel.mtu for each in planes for tunnel in each.network.tunnels)
         return min((self._machine.kernel.root.device(self._nic).mtu, *tunnels))
 
-    def _address6(self) -> Address:
-        """The node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
-        assert self._config.network6 is not None
-        return Address(self._config.ip6, self._config.network6.length)
-
     def _detect_address(self, method: str) -> None:
         """Select the node's address; raises UsageError."""
         if method or self._detection or self._config.topology.is_routed:
@@ -220,13 +210,12 @@ class CalicoNode(NodeNetwork):
                 self._env.child("calico-tunnel").log,
                 families=self._families,
             )
-            await self._start(tunnels)
+            await self._registration.boot(tunnels)
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
-            if is_separate := self._config.find_nodes is not None:
-                wait = once_registered(self._client, self._config, self._start_again)
-                group.create_task(wait, name="calico.registration")
-            if self._config.system_pods or is_separate:
-                group.create_task(self._repeat_startup(tunnels), name="calico.address")
+            if self._config.find_nodes is not None:
+                wait = self._registration.repeat_after_kubelet(self._client)
+                group.create_task(wait, name="calico.kubelet")
+            group.create_task(self._registration.run(self._cni), name="calico.registration")
             group.create_task(self._run_felix(daemon_env), name="calico.felix")
             if self._env.gathers:
                 # Pods can start with felix alone.  Neighbours wait in the backlog of bird's socket.
@@ -240,62 +229,6 @@ class CalicoNode(NodeNetwork):
                 group.create_task(self._run_bird(daemon_env), name="calico.bird")
                 for bird in self._birds.values():
                     await bird.configured.wait()
-
-    async def _repeat_startup(self, tunnels: TunnelAddresses) -> None:
-        """Update the Node after the registration, or when a container selects another address."""
-        while True:
-            await self._start_again.wait()
-            self._start_again.clear()
-            try:
-                await self._start(tunnels)
-            except UsageError as error:  # another node has the address
-                self._machine.unit_env(FELIX, self._env).log.error("%s", error)
-
-    async def _start(self, tunnels: TunnelAddresses) -> None:
-        """Create the resources that everything else needs; retries until etcd is available."""
-        config, settings = self._config, self._settings
-        facts = NodeFacts(
-            config.kubernetes_name,
-            str(self._address) if 4 in self._families else "",
-            labels=node_labels(config.kubernetes_name, config.labels),
-            pool_cidr=str(settings.pod_cidr) if 4 in self._families else "",
-            block_size=settings.block_size,
-            ipip=settings.ipip_mode,
-            vxlan=settings.vxlan_mode,
-            nat_outgoing=settings.nat_outgoing,
-            ipv6=str(self._address6()) if 6 in self._families else "",
-            pool6=settings.pools[-1] if 6 in self._families else None,
-            as_number=config.machine.asn if settings.as_per_rack else None,
-            initial=self._initial_resources,
-        )
-        while True:
-            try:
-                await start_node(
-                    facts, self._resources, self._ipam, self._env.rng, self._config.root
-                )
-                if limit := settings.max_blocks:
-                    await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
-                await tunnels.reconcile()
-                await self._ensure_bgp_configuration()
-            except (DatastoreError, EtcdError, OSError) as error:
-                self._env.log.log(level_of(error), "calico-node cannot start yet: %s", error)
-                await asyncio.sleep(RETRY_S)
-            else:
-                return
-
-    def _initial_resources(self) -> Iterator[Resource]:
-        if reserved := self._settings.reserved:
-            yield new_resource("IPReservation", "cluster-file", {"reservedCIDRs": list(reserved)})
-        if self._settings.as_per_rack:
-            from podwire.agents.calico.node.racks import initial_resources
-
-            yield from initial_resources(self._config, self._settings)
-
-    async def _ensure_bgp_configuration(self) -> None:
-        """Create the default BGPConfiguration if the settings need one and none exists."""
-        if not self._settings.as_per_rack and (spec := self._settings.bgp_configuration):
-            with contextlib.suppress(AlreadyExistsError):
-                await self._resources.create(new_resource("BGPConfiguration", "default", spec))
 
     async def _run_felix(self, daemon_env: DaemonEnv) -> None:
         machine = self._machine
@@ -317,6 +250,9 @@ class CalicoNode(NodeNetwork):
 
         async def run(supervised: RoleEnv) -> None:
             own = dataclasses.replace(supervised, on_ready=programmed)
+            # Without system pods, restarting felix is the closest to restarting the container.
+            if self._is_unregistered():
+                self._registration.repeat()
             if self._detection:
                 own.log.info("%s", self._detection)
             current = dataclasses.replace(felix, nic=self._nic, tunnel_mtu=self._tunnel_mtu)
@@ -363,12 +299,16 @@ class CalicoNode(NodeNetwork):
         own = dataclasses.replace(env, on_ready=ready)
         await self._machine.supervise(BIRD, own, run, prepare_kill)
 
+    def _is_unregistered(self) -> bool:
+        """Return whether Calico's Node has been deleted since the startup."""
+        return self._mirror.synced.is_set() and self._node_key not in self._mirror.items
+
     def _node_changed(self, keys: tuple[str, ...]) -> None:
         if self._node_key in keys and self._programmed.is_set():
             self._machine.annotations_changed()
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
-        """Detect the address again; like upstream, keep it if the method finds none."""
+        """Register the node; like upstream, keep its address if the method finds none."""
         from podwire.agents.calico.core.autodetection import parse_method
         from podwire.agents.calico.node.system_pod import AUTODETECTION
 
@@ -380,8 +320,10 @@ class CalicoNode(NodeNetwork):
             self._detection = (
                 f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
             )
-        if self._address != before:
-            self._start_again.set()
+        # The boot has run the startup for the first container.
+        if self._has_had_container or self._address != before:
+            self._registration.repeat()
+        self._has_had_container = True
 
     def _veth_mtu(self, data: Mapping[str, str]) -> int:
         from podwire.agents.calico.node.system_pod import read_mtu
@@ -430,6 +372,10 @@ class CalicoNode(NodeNetwork):
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """The settings in Calico's resources that cannot work on this node."""
+        if self._is_unregistered():
+            from podwire.agents.calico.node.misconfigurations import unregistered
+
+            return [unregistered(self._config)]
         inspector = self._inspector
         invalid = self._invalid_settings(self._mirror.items)
         explained = [inspector.with_change(each, self._invalid_settings) for each in invalid]
@@ -442,14 +388,16 @@ class CalicoNode(NodeNetwork):
         from podwire.agents.calico.node.misconfigurations import misconfigurations
 
         missing = sorted({why for each in self._missing_passwords.values() for why in each})
-        detected = [self._address if each == 4 else self._address6() for each in self._families]
+        detected = [
+            self._address if each == 4 else address6_of(self._config) for each in self._families
+        ]
         return list(misconfigurations(self._config, self._settings, items, missing, detected))
 
     def reasons(self, question: Question) -> Iterator[Reason]:
         """The protocols that birdc has disabled, and the fields that keep packets from arriving."""
         for bird in self._birds.values():
             yield from bird.reasons(question, self._config.name)
-        if not self._invalid_settings(self._mirror.items):
+        if not (self._is_unregistered() or self._invalid_settings(self._mirror.items)):
             yield from self._inspector.of_traffic(question)
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:

@@ -15,6 +15,7 @@ from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
+from podwire.emulator.net.faults import FELIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -93,6 +94,22 @@ def misconfigurations(
             uses_vxlan = version == 6 or calico.vxlan_mode != "Never"
             tunnel = "vxlanMode" if uses_vxlan else "ipipMode"
             yield from _no_tunnel_across_router(config, pool, tunnel, ip)
+
+
+def unregistered(config: NodeConfig) -> Misconfiguration:
+    """Describe a node whose Calico Node is missing."""
+    name = config.kubernetes_name
+    command = ["podwire", "exec", config.name, "--", "systemctl", "restart", FELIX]
+    if config.system_pods:
+        selectors = "-l", "k8s-app=calico-node", "--field-selector", f"spec.nodeName={name}"
+        command = ["kubectl", "-n", "kube-system", "delete", "pod", *selectors]
+    return Misconfiguration(
+        "calico-node-missing",
+        f"Calico's Node {name} is missing from its datastore, so the node has no BGP sessions, "
+        "and its pods have no network.",
+        "Restart Calico on that node, which registers it again",
+        command=command,
+    )
 
 
 def foreign_address(name: str, stated: str, actual: str) -> str:

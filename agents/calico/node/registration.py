@@ -1,34 +1,168 @@
-"""Repeats calico-node's startup on a separately started node, once its Node object exists.
+"""Decides when calico-node's startup runs: at boot, and whenever its container starts.
 
-The user may have deleted that object while the node was stopped.  Until the kubelet registers
-again, kube-controllers can delete the Calico Node and the blocks that the startup has taken over.
-Upstream cannot start that early, because calico-node is a pod.
+A separately started node also repeats it once its Kubernetes Node exists.  The user may have
+deleted that object while the node was stopped.  Until the kubelet registers again, kube-controllers
+can delete the Calico Node and the blocks that the startup has taken over.  Upstream cannot start
+that early, because calico-node is a pod.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.calico.ipam.core.model import IpamConfig
+from podwire.agents.calico.node.startup import NodeFacts, start_node
+from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
+from podwire.agents.calico.resources.kinds import new_resource, spec_of
+from podwire.agents.kubelet.core.node import node_labels
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NODES
+from podwire.emulator.net.faults import FELIX
+from podwire.emulator.net.topology import Address
+from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+
+    from podwire.agents.calico.cni.plugin import CalicoCni
+    from podwire.agents.calico.ipam.ipam import Ipam
+    from podwire.agents.calico.node.tunnel import TunnelAddresses
+    from podwire.agents.calico.resource_client import ResourceClient
+    from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network import Machine
     from podwire.emulator.kube.client.rest import RestClient
 
+# Between requests for the Kubernetes Node.
 POLL_S: Final = 0.5
+# Between attempts of the startup while etcd fails.
+RETRY_S: Final = 0.2
 
 
-async def once_registered(
-    client: RestClient, config: NodeConfig, start_again: asyncio.Event
-) -> None:
-    """Set the event when Kubernetes has the node's object."""
-    while True:
-        try:
-            await client.get(NODES, "", config.kubernetes_name)
-        except (ApiError, ApiUnreachableError):
-            await asyncio.sleep(POLL_S)
-        else:
-            start_again.set()
-            return
+def address6_of(config: NodeConfig) -> Address:
+    """Return the node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
+    assert config.network6 is not None
+    return Address(config.ip6, config.network6.length)
+
+
+class Registration:
+    """Creates or updates one node's Calico Node, and the resources that all nodes need."""
+
+    def __init__(
+        self,
+        settings: CalicoNetworkSettings,
+        machine: Machine,
+        resources: ResourceClient,
+        ipam: Ipam,
+        address: Callable[[], Address],
+    ) -> None:
+        """``address`` returns the detected IPv4 address."""
+        self._settings = settings
+        self._machine = machine
+        self._config = machine.config
+        self._resources = resources
+        self._ipam = ipam
+        self._address = address
+        self._is_due = asyncio.Event()
+
+    async def boot(self, tunnels: TunnelAddresses) -> None:
+        """Register, apply the cluster file, and assign the tunnels' addresses before any pod's."""
+
+        async def attempt() -> None:
+            await self._register()
+            if limit := self._settings.max_blocks:
+                await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
+            await tunnels.reconcile()
+            await self._ensure_bgp_configuration()
+
+        await self._retry(attempt)
+
+    def repeat(self) -> None:
+        """Make ``run`` register the node again."""
+        self._is_due.set()
+
+    async def repeat_after_kubelet(self, client: RestClient) -> None:
+        """Register again when Kubernetes has the node's object."""
+        while True:
+            try:
+                await client.get(NODES, "", self._config.kubernetes_name)
+            except (ApiError, ApiUnreachableError):
+                await asyncio.sleep(POLL_S)
+            else:
+                self.repeat()
+                return
+
+    async def run(self, cni: CalicoCni) -> None:
+        """Register after each ``repeat``, until cancelled; ``TunnelAddresses`` follows the Node."""
+        machine = self._machine
+
+        async def attempt() -> None:
+            await self._register()
+            # Deleting a Node deletes its endpoints, and frees their addresses for other pods.
+            if lost := await self._without_endpoint(cni.connected()):
+                machine.renew_pods(lost)
+
+        while True:
+            await self._is_due.wait()
+            self._is_due.clear()
+            try:
+                await self._retry(attempt)
+            except UsageError as error:  # another node has the address
+                machine.unit_env(FELIX, machine.env).log.error("%s", error)
+
+    async def _without_endpoint(self, sandbox_ids: list[str]) -> list[str]:
+        endpoints = await self._resources.list("WorkloadEndpoint") if sandbox_ids else ()
+        known = {spec_of(each).get("containerID") for each in endpoints}
+        return [each for each in sandbox_ids if each not in known]
+
+    async def _retry(self, attempt: Callable[[], Awaitable[None]]) -> None:
+        """Repeat an attempt until etcd is available."""
+        while True:
+            try:
+                await attempt()
+            except (DatastoreError, EtcdError, OSError) as error:
+                log = self._machine.env.log
+                log.log(level_of(error), "calico-node cannot start yet: %s", error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+    async def _register(self) -> None:
+        facts, rng = self._facts(self._address()), self._machine.env.rng
+        await start_node(facts, self._resources, self._ipam, rng, self._config.root)
+
+    def _facts(self, address: Address) -> NodeFacts:
+        config, settings, families = self._config, self._settings, self._settings.ip_families
+        return NodeFacts(
+            config.kubernetes_name,
+            str(address) if 4 in families else "",
+            labels=node_labels(config.kubernetes_name, config.labels),
+            pool_cidr=str(settings.pod_cidr) if 4 in families else "",
+            block_size=settings.block_size,
+            ipip=settings.ipip_mode,
+            vxlan=settings.vxlan_mode,
+            nat_outgoing=settings.nat_outgoing,
+            ipv6=str(address6_of(config)) if 6 in families else "",
+            pool6=settings.pools[-1] if 6 in families else None,
+            as_number=config.machine.asn if settings.as_per_rack else None,
+            initial=self._initial_resources,
+        )
+
+    def _initial_resources(self) -> Iterator[Resource]:
+        if reserved := self._settings.reserved:
+            yield new_resource("IPReservation", "cluster-file", {"reservedCIDRs": list(reserved)})
+        if self._settings.as_per_rack:
+            from podwire.agents.calico.node.racks import initial_resources
+
+            yield from initial_resources(self._config, self._settings)
+
+    async def _ensure_bgp_configuration(self) -> None:
+        """Create the default BGPConfiguration if the settings need one and none exists."""
+        if not self._settings.as_per_rack and (spec := self._settings.bgp_configuration):
+            with contextlib.suppress(AlreadyExistsError):
+                await self._resources.create(new_resource("BGPConfiguration", "default", spec))

@@ -58,7 +58,13 @@ from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
-from podwire.emulator.diagnosis.core.survey import obstacles, survey, why_ambiguous, why_unreachable
+from podwire.emulator.diagnosis.core.survey import (
+    obstacles,
+    survey,
+    why_ambiguous,
+    why_disconnected,
+    why_unreachable,
+)
 from podwire.emulator.host.control.reasons import OPENS
 
 if TYPE_CHECKING:
@@ -172,6 +178,8 @@ def _obstacle_between(attempt: Attempt, evidence: Evidence) -> Finding | None:
         address = exchange.endpoint or exchange.address
         if exchange.failed and (shared_subnet := why_ambiguous(evidence, address)):
             return shared_subnet
+        if exchange.failed and (disconnected := why_disconnected(evidence, address)):
+            return disconnected
         if exchange.result not in UNANSWERED:
             continue
         target_node = machine_with(evidence, address)

@@ -94,6 +94,7 @@ class FindingKind(StrEnum):
     WRONG_INTERFACE = "wrong-interface"  # A daemon uses the wrong interface.
     WRONG_PUBLIC_IP = "wrong-public-ip"  # flannel announces a wrong address.
     WRONG_BGP_ADDRESS = "wrong-bgp-address"  # Calico uses a wrong address for BGP.
+    CALICO_NODE_MISSING = "calico-node-missing"  # Calico's datastore lacks a running node.
     WRONG_AS_NUMBER = "wrong-as-number"  # BGP peers disagree about an AS number.
     NO_BGP_PEERS = "no-bgp-peers"  # A node has no BGP peers.
     NO_BGP_PASSWORD = "no-bgp-password"  # A BGP password is unavailable.

@@ -143,6 +143,20 @@ def why_ambiguous(evidence: Evidence, address: str) -> Finding | None:
     return None
 
 
+def why_disconnected(evidence: Evidence, address: str) -> Finding | None:
+    """Return why the pod with an address is unreachable even from its own node, or None."""
+    pod, owner = evidence.pods_by_address.get(address), evidence.owners.get(address)
+    if pod is None or owner is None or pod["spec"].get("hostNetwork"):
+        return None
+    for obstacle in obstacles(evidence):
+        if (
+            obstacle.finding.kind == FindingKind.CALICO_NODE_MISSING
+            and owner.node in obstacle.nodes
+        ):
+            return obstacle.finding
+    return None
+
+
 def why_stale(evidence: Evidence, node: str) -> Finding | None:
     """Return why a node's rules for Services are outdated or missing; None if nothing is known."""
     for obstacle in obstacles(evidence):

@@ -23,7 +23,7 @@ from podwire.emulator.diagnosis.core.finding import (
 from podwire.emulator.diagnosis.core.objects import last_warning
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.routing import subnets
-from podwire.emulator.diagnosis.core.routing.settings import remedy_for
+from podwire.emulator.diagnosis.core.routing.settings import finding_for, remedy_for
 from podwire.emulator.diagnosis.core.undoing import command_line, undos_of
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting, pod_ips
@@ -54,7 +54,9 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
             finding = _no_free_address(node, pods, evidence)
         else:
             finding = _plugin_failure(node, pods, evidence)
-        if setting := _responsible_setting(node, evidence):
+        if setting := _reported(FindingKind.CALICO_NODE_MISSING, node, evidence):
+            finding = finding_for(setting, node, evidence.network)
+        elif setting := _reported(FindingKind.NO_POD_NETWORK, node, evidence):
             finding = _finding(finding.kind, node, setting["cause"], remedy_for(setting), pods)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(map(_key, pods)))
 
@@ -72,12 +74,12 @@ def _sandbox_error(pod: Object, evidence: Evidence) -> str:
     return " ".join(last_warning(pod, evidence, "FailedCreatePodSandBox").split())
 
 
-def _responsible_setting(node: str, evidence: Evidence) -> Misconfigured | None:
-    """Return the last setting that a node reports as the reason why its pods get no network."""
+def _reported(kind: FindingKind, node: str, evidence: Evidence) -> Misconfigured | None:
+    """Return the last misconfiguration of a kind that a node reports."""
     if node not in evidence.nodes:
         return None
     for setting in reversed(evidence.nodes[node]["misconfigurations"]):
-        if setting["kind"] == FindingKind.NO_POD_NETWORK:
+        if setting["kind"] == kind:
             return setting
     return None
 

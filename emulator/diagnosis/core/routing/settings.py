@@ -14,6 +14,7 @@ from podwire.emulator.diagnosis.core.finding import (
 )
 from podwire.emulator.diagnosis.core.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.net.faults import BIRD
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -28,17 +29,37 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
         for setting in node["misconfigurations"]:
             if setting["kind"] == FindingKind.NO_POD_NETWORK:
                 continue  # It counts only while pods are waiting; see ``sandboxes.py``.
+            if setting["kind"] == FindingKind.CALICO_NODE_MISSING:
+                yield from _missing_calico_node(setting, name, evidence)
+                continue
             if not setting["needs_failed_session"]:
                 breaks = Breaks.ROUTES | Breaks.PODS
             elif all(session["up"] for session in node["sessions"]):
                 continue
             else:
                 breaks = Breaks.ROUTES
-            finding = _finding(setting, name, evidence.network)
+            finding = finding_for(setting, name, evidence.network)
             yield Obstacle(finding, breaks, frozenset([name]), peers=frozenset(setting["peers"]))
 
 
-def _finding(setting: Misconfigured, reporter: str, network: str) -> Finding:
+def _missing_calico_node(
+    setting: Misconfigured, name: str, evidence: Evidence
+) -> Iterator[Obstacle]:
+    """Yield the obstacle, which also explains why the node's calico-node pod is not ready."""
+    if "Node" in evidence.objects and not evidence.get(
+        "Node", evidence.node_names.get(name) or name
+    ):
+        return  # It was deleted with the Kubernetes Node, whose finding has the remedy for both.
+    system_pods = evidence.nodes[name].get("system_pods", ())
+    pods = frozenset(
+        (each["namespace"], each["pod"]) for each in system_pods if BIRD in each["daemons"]
+    )
+    finding = finding_for(setting, name, evidence.network)
+    yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset([name]), pods=pods)
+
+
+def finding_for(setting: Misconfigured, reporter: str, network: str) -> Finding:
+    """Return the finding for a setting that a node reports."""
     if setting["is_local"]:
         subject, node = Subject("Machine", reporter), reporter
     else:
