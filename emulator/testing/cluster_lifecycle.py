@@ -13,9 +13,10 @@ from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.host.server_programs import untested_warning
 from podwire.emulator.testing.backends.processes import Processes, RealTime
 from podwire.emulator.testing.blocks import reject_plain_with
-from podwire.emulator.testing.connection import Connection, show_warning
+from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.testing.objects import Objects
+from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     import asyncio
@@ -18,14 +18,6 @@ if TYPE_CHECKING:
 def show_api_warning(path: str, text: str) -> None:
     """Show a warning of the API server."""
     show_warning(f"{path}: {text}", UserWarning)
-
-
-def show_warning(text: str, category: type[Warning]) -> None:
-    """Show a warning; ``-W error`` must not fail a write or a start that has succeeded."""
-    try:
-        warnings.warn(text, category, stacklevel=1)
-    except category as warning:
-        warnings.showwarning(warning, category, __file__, 0)
 
 
 class Connection:

@@ -62,6 +62,19 @@ class SyncMethods:
     def routers(self) -> tuple[str, ...]:
         """The names of the routers; raises ``UsageError`` if the cluster is not running."""
 
+    def add_node(
+        self,
+        name: str = "",
+        *,
+        ip: str = "",
+        rack: str = "",
+        machine: str | None = None,
+    ) -> str:
+        """Add a node, as ``podwire nodes add`` does, and return its name when it is ready.  See ``Cluster.add_node``."""
+
+    def remove_node(self, name: str, *, force: bool = False) -> None:
+        """Evict a node's pods and remove the node, as ``podwire nodes remove`` does.  See ``Cluster.remove_node``."""
+
     def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
         """Create or update objects with server-side apply, and return them as stored.  See ``Cluster.apply``."""
 

@@ -2,5 +2,5 @@
 
 Most subcommands begin with ``status``, whose document names the sockets.  ``faults``, ``topology``
 and ``shutdown`` use them.  ``pod_namespace`` and the ``program_*`` modules run host programs
-in pods.
+in pods.  ``scaling`` adds nodes, and removes them after ``node_drain``, through an ``operator``.
 """

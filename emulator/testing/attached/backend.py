@@ -38,8 +38,8 @@ from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.recorder import Recorder, RecordingClient
 from podwire.emulator.testing.backends.machines import not_running
 from podwire.emulator.testing.backends.processes import RealTime, run_blocking
-from podwire.emulator.testing.connection import show_warning
 from podwire.emulator.testing.instances.instance import outside_pods
+from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.client.operator import Operator
-from podwire.emulator.testing.connection import show_warning
+from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
