@@ -31,6 +31,8 @@ THEMES = {
     "flapping": 12,
     "rapid": 18,
 }
+# The largest drawn cluster of the themes that cost the most CPU time.
+MAX_DRAWN_NODES = {"flapping": 12, "rapid": 16}
 FAMILY_WEIGHTS = dict.fromkeys(FAMILIES, 1) | {"mesh": 2, "random": 4}
 # A longer line or ring has paths that exceed a packet's TTL.
 MAX_LINE = 60
@@ -42,12 +44,12 @@ def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "") -> Cas
     """Return the case of a seed; the other arguments replace what the seed would choose."""
     rng = random.Random(f"routing {seed}")
     drawn_nodes = rng.randint(4, 12) if rng.random() < 0.8 else rng.randint(13, 30)
-    nodes = nodes or drawn_nodes
     families = dict(FAMILY_WEIGHTS)
     if nodes > MAX_LINE:
         del families["line"], families["ring"]
     drawn_family, drawn_theme = _weighted(rng, families), _weighted(rng, THEMES)
     family, theme = family or drawn_family, theme or drawn_theme
+    nodes = nodes or min(drawn_nodes, MAX_DRAWN_NODES.get(theme, drawn_nodes))
     if theme in ("healthy", "one-death"):
         family = "mesh"
     steps = _Generator(rng, nodes, theme).steps(family)
