@@ -202,7 +202,9 @@ class FlapDamper:
 
     def _has_expired(self, address: int, history: _History, now: float) -> bool:
         if address in self._links.down:
-            return now - self._down_since[address] > LONG_OUTAGE_S
+            # No detour would have helped against a partition or the peer's death.
+            has_no_path = address in self._graph.cut_off or address in self._graph.failed
+            return has_no_path or now - self._down_since[address] > LONG_OUTAGE_S
         end = history.probation_at + PROBATION_S
         watch = self._watches.get(address)
         return now >= end and not (watch is not None and watch.has_open_pings(sent_before=end))

@@ -50,6 +50,13 @@ def test_a_link_is_flapping_after_a_second_outage_within_its_probation(
     assert near.flaps.flapping_links() == flapping
 
 
+def test_repeated_partitions_make_no_link_flapping() -> None:
+    near = Neighborhood(3, node(3, down=[2]))
+    for _ in range(3):
+        advertised_outage(near)
+        assert not near.flaps.flapping_links()
+
+
 def test_a_peer_that_restarts_repeatedly_has_no_flapping_link() -> None:
     near = Neighborhood()
     for _ in range(3):
