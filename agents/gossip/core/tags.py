@@ -10,7 +10,7 @@ first versions of serf.  A node has these tags:
   that are the same as before, so that the 512 octets of Meta hold the subnets of 110 pods even if
   each has only a few addresses
 - ``addr6``, ``podcidr6``: with IPv6, its address and the subnet with the number of ``podcidr``
-- ``podsince``: when a node that joined has started, in Unix milliseconds; see ``routing``
+- ``podwire:since``: when a node that joined has started, in Unix milliseconds; see ``routing``
 - ``ports``: the real UDP ports of its VXLAN and carrier packets, ``8472,8473``
 - ``links``: its links that do not work; see ``links.report``
 - ``user:links``: the tag that a user has set as ``links``, if any
@@ -36,7 +36,7 @@ ROLE: Final = "node"
 MAX_PARSED: Final = 4096
 # The tags by which other nodes find a node and its pods.
 LINKS: Final = "links"
-SINCE: Final = "podsince"
+SINCE: Final = "podwire:since"
 NODE_TAGS: Final = ("addr", "addr6", "blocks", LINKS, "podcidr", "podcidr6", SINCE, "ports")
 ALL_LINKS_OK: Final = "ok"
 _USER_LINKS: Final = "user:links"
