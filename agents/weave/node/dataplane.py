@@ -51,7 +51,8 @@ class Dataplane:
         self._pods = pods
         self._ranges: list[AddressRange] = []
         self._has_nat = False
-        self._mac = mac
+        # The bridge is created with this MAC address.
+        self.peer_name = mac
         # The first address of the bridge, unless it is hidden.
         self._exposed: Address | None = None
         linux.sysctl["net.ipv4.ip_forward"] = 1
@@ -61,7 +62,7 @@ class Dataplane:
         linux = self._linux
         self._ranges, self._has_nat, self._exposed = [], False, None
         if not self._exists(BRIDGE):
-            linux.link_add(BRIDGE, "bridge", mac=self._mac, mtu=self.mtu)
+            linux.link_add(BRIDGE, "bridge", mac=self.peer_name, mtu=self.mtu)
         linux.link_set(BRIDGE, up=True)
         if linux.netfilter.sets.find(NO_MASQUERADE) is None:
             linux.netfilter.sets.create(NO_MASQUERADE, "hash:net")

@@ -60,12 +60,14 @@ class PodAddress(NamedTuple):
     ip: str
 
 
-def mac_of(ip: int) -> bytes:
-    """The MAC address of a pod: all nodes share one segment, and keep it for half a minute.
+def mac_of(peer: bytes, ip: int) -> bytes:
+    """Return the MAC address of the pod that has ``ip`` on the node with the name ``peer``.
 
-    So a pod that gets its address again after a crash of its node is reached immediately.
+    It differs between nodes, because a router drops local frames from an address that it has seen
+    at another peer.  It is not random, so that the neighbors' ARP entries stay valid for a pod that
+    gets its address again after a crash of its node.
     """
-    return local_mac(hashlib.sha256(ip.to_bytes(4, "big")).digest())
+    return local_mac(hashlib.sha256(peer + ip.to_bytes(4, "big")).digest())
 
 
 def _host_device(container_id: str) -> str:
@@ -161,7 +163,7 @@ class WeavePods:
     def _connect(self, container_id: str, netns: str, address: Address) -> None:
         root, pod, mtu = self._kernel.root, self._kernel.netns(netns), self._dataplane.mtu
         host = _host_device(container_id)
-        mac = mac_of(address.ip)
+        mac = mac_of(self._dataplane.peer_name, address.ip)
         root.link_add(host, "veth", mtu=mtu, peer=IFNAME, peer_ns=pod, peer_mac=mac)
         root.link_set(host, master=BRIDGE, hairpin=True, up=True)
         pod.link_set(IFNAME, mtu=mtu, up=True)
