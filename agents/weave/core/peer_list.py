@@ -75,6 +75,11 @@ def begin_takeover(annotations: Annotations, peer: str, taker: str) -> dict[str,
     return {**annotations, _taker(peer): taker}
 
 
+def add_orphan(annotations: Annotations, peer: str, node: str) -> dict[str, str]:
+    """List a peer that owns addresses but is gone, so that one other peer can take over."""
+    return {**annotations, PEERS: _write({peer: node} | nodes_of(annotations))}
+
+
 def remove(annotations: Annotations, peer: str) -> dict[str, str]:
     """Forget a peer that owns nothing more, with all that it wanted to take over."""
     kept = {

@@ -2,6 +2,10 @@
 
 The API server is queried only about unreachable peers: while all are reachable it is not needed,
 and a Node that was deleted by mistake keeps its addresses as long as its machine runs.
+
+Unlike upstream, it also takes over from an *orphan*: an owner that is missing from the peer list.
+Such a peer has left during a partition, has received a range after it left, or has never reached
+the API server.
 """
 
 from __future__ import annotations
@@ -38,6 +42,11 @@ POLL_S: Final = 1.0
 RETRY_S: Final = 5.0
 # The pause after another node has changed the list at the same time.
 CONFLICT_S: Final = 0.5
+# The interval of checks for a ring that has arrived with an owner which was already unreachable.
+RECHECK_S: Final = 30.0
+# An orphan may have a successor behind a partition, so all nodes must be reachable for this long.
+# It exceeds the minute in which a silent connection still counts as a route.
+ORPHAN_S: Final = 70.0
 
 
 class Takeover:
@@ -66,10 +75,13 @@ class Takeover:
         # Peers that have lost their addresses, but are still in the list.
         self._taken: set[int] = set()
         self._peer_gone = asyncio.Event()
+        # Since when each orphan has been one, while all nodes were reachable.
+        self._orphaned_at: dict[int, float] = {}
 
     def peer_gone(self) -> None:
         """Handle a peer that has become unreachable."""
         self._peer_gone.set()
+        self._orphaned_at.clear()
 
     async def until_listed(self) -> None:
         """Wait until others can find out that this node is gone, if the API server answers."""
@@ -130,8 +142,9 @@ class Takeover:
             await self._change(functools.partial(peer_list.remove, peer=format_name(peer)))
             self._taken.discard(peer)
         self._peer_gone.clear()
-        if not self.missing():
-            await self._peer_gone.wait()
+        while not (self.missing() or self._peer_gone.is_set()):
+            self._orphaned_at.clear()
+            await wait_for_event(self._peer_gone, RECHECK_S)
         await asyncio.sleep(self._env.rng.random() * 2 * POLL_S * self._count_reached())
         if missing := self.missing():
             nodes = peer_list.nodes_of(_annotations(await self._read()))
@@ -139,6 +152,27 @@ class Takeover:
                 node = nodes.get(format_name(peer))
                 if node is not None and await self._is_gone(node):
                     await self._take_over(peer, node)
+            await self._take_over_orphans(nodes)
+
+    async def _take_over_orphans(self, listed: Mapping[str, str]) -> None:
+        """Take over from the owners that are not in the peer list, once that is safe."""
+        allocator = self._addresses.allocator
+        orphans = [peer for peer in self.missing() if format_name(peer) not in listed]
+        peers = filter(self._is_reached, allocator.nicknames)
+        reached = {self._node, *(listed.get(format_name(peer)) for peer in peers)}
+        for node in listed.values():
+            if orphans and node not in reached and not await self._is_gone(node):
+                orphans = []
+        now = self._env.clock.monotonic()
+        self._orphaned_at = {peer: self._orphaned_at.get(peer, now) for peer in orphans}
+        for peer in [peer for peer in orphans if now - self._orphaned_at[peer] >= ORPHAN_S]:
+            name = format_name(peer)
+            # Nicknames are not stored, so a restart of all peers loses that of an orphan.
+            node = allocator.nicknames.get(peer, name)
+            # A reachable node of this name is its replacement.
+            if node in reached or await self._is_gone(node):
+                await self._change(functools.partial(peer_list.add_orphan, peer=name, node=node))
+                await self._take_over(peer, node)
 
     def missing(self) -> list[int]:
         """Return the peers that own addresses and are unreachable."""
