@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
+import itertools
 import json
 from typing import TYPE_CHECKING, Final
 
@@ -28,7 +29,7 @@ from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.flannel.core.config import BackendConfig
@@ -94,6 +95,9 @@ class FlannelNode(NodeNetwork):
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
+        # The subnets of the current lease, and those of earlier ones that the bridge still had.
+        self._leased: Sequence[Prefix] = ()
+        self._former: Sequence[Prefix] = ()
         self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
         # The settings of the system pod.
@@ -209,7 +213,7 @@ class FlannelNode(NodeNetwork):
         return self._annotations
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
-        """Settings that cannot work, or a lease that another client has rewritten."""
+        """Settings that cannot work, or a lease that another client has rewritten or taken."""
         found = self._invalid_settings(
             self._choice, is_direct="host-gw" in self._annotations.values()
         )
@@ -217,7 +221,27 @@ class FlannelNode(NodeNetwork):
             from podwire.agents.flannel.node.lease_reasons import rewritten
 
             return [rewritten(stored, self._machine.config)]
-        return found
+        return found or self._stale_bridge()
+
+    def _stale_bridge(self) -> Sequence[Misconfiguration]:
+        for former, current in itertools.product(self._on_bridge(self._former), self._leased):
+            # With another length or range, the cause is a change of the network's configuration.
+            ranges = filter(None, (self._network.pod_cidr, self._network.pod_cidr6))
+            is_same_range = any(each.covers(former) and each.covers(current) for each in ranges)
+            if is_same_range and former.length == current.length:
+                from podwire.agents.flannel.node.lease_reasons import stale_bridge
+
+                return [stale_bridge(former, current, self._machine.config.name)]
+        return ()
+
+    def _on_bridge(self, subnets: Iterable[Prefix]) -> list[Prefix]:
+        """Return those of the subnets in which cni0 has an address."""
+        root = self._machine.kernel.root
+        return [
+            subnet
+            for subnet in subnets
+            if any(each.dev == "cni0" and each.ip in subnet for each in root.addrs(subnet.version))
+        ]
 
     def reasons(self, question: Question) -> Iterator[Reason]:
         """Name a lease that takes a local pod's address elsewhere, or the missing masquerading."""
@@ -259,6 +283,8 @@ class FlannelNode(NodeNetwork):
         return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)
 
     def _note_lease(self, attrs: LeaseAttrs, subnets: Sequence[Prefix]) -> None:
+        lost = (each for each in (*self._former, *self._leased) if each not in subnets)
+        self._former, self._leased = self._on_bridge(lost), subnets
         pod_cidrs = pod_cidr_annotation(subnets, self._network.ip_families)
         known, self._annotations = self._annotations, lease_annotations(attrs) | pod_cidrs
         # The first lease is reported when the node becomes ready.

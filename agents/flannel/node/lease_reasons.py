@@ -1,4 +1,4 @@
-"""Explains the traffic that fails because another client of etcd has written a lease."""
+"""Explains the traffic that fails because another client of etcd has written or taken a lease."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import Lease
     from podwire.agents.flannel.node.family import Knowledge
     from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.net.addr import Prefix
 
 
 def etcdctl(config: NodeConfig, *arguments: str) -> list[str]:
@@ -49,6 +50,21 @@ def rewritten(stored: Lease, config: NodeConfig) -> Misconfiguration:
     remedy = "Restart flanneld, which writes its lease again"
     peers = [each.name for each in config.nodes if each.name != node]
     return Misconfiguration("tunnel-mismatch", cause, remedy, peers, command=command)
+
+
+def stale_bridge(former: Prefix, current: Prefix, node: str) -> Misconfiguration:
+    """Describe a bridge in a subnet whose lease was lost; upstream's plugin does not move it."""
+    cause = (
+        f"{node} has lost its lease of {former} and now leases {current}, but its bridge cni0 is "
+        "still in the old subnet, so its pods are unreachable and new ones cannot start."
+    )
+    return Misconfiguration(
+        "stale-subnet",
+        cause,
+        "Restart the node, which recreates the bridge and gives its pods new addresses",
+        command=("podwire", "crash", node),
+        restart=("podwire", "heal", node),
+    )
 
 
 def taken(known: Knowledge, ip: int, config: NodeConfig) -> Reason | None:

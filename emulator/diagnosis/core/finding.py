@@ -104,6 +104,8 @@ class FindingKind(StrEnum):
     NETWORK_IDLE = "network-idle"  # A manifest installs a network other than the running one.
     NO_POD_NETWORK = "no-pod-network"  # The network plugin cannot connect pods.
     NO_FREE_ADDRESS = "no-free-address"  # A node has no free pod address.
+    STALE_SUBNET = "stale-subnet"  # A node's pods are in a subnet whose lease it has lost.
+    RING_CONFLICT = "ring-conflict"  # Weave's peers disagree on the owners of addresses.
     NO_FREE_SUBNET = "no-free-subnet"  # Two nodes share a pod subnet, because none is free.
     # Pods and workloads
     POD_STARTING = "pod-starting"  # A pod is still starting.
