@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.packet import Drop
     from podwire.emulator.userland.shell.context import Command
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.etcd.client import EtcdClient
@@ -119,8 +120,8 @@ class UserspaceSwitch(Protocol):
     ip: int
     port: int
 
-    def capture(self, frame: bytes) -> None:
-        """Take a frame from the device."""
+    def capture(self, frame: bytes) -> Drop | None:
+        """Take a frame from the device; a Drop explains why it is discarded."""
 
     def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
         """Take a datagram from another node."""

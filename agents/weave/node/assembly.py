@@ -49,15 +49,14 @@ from podwire.agents.weave.settings import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.host.control.wants import Wants, restart_command
-from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
     from podwire.agents.pod_network.node import UserspaceSwitch
     from podwire.agents.pod_network.protocol import Belief, ProtocolReport
     from podwire.agents.weave.core.ipam.storage import Address
@@ -65,7 +64,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.node.founding import Founding
     from podwire.agents.weave.settings import WeaveNetworkSettings
     from podwire.emulator.host.control.node_state import Tunnel
-    from podwire.emulator.host.control.reasons import Question
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.role import RoleEnv
 
 # The bridge's port to the mesh.
@@ -351,7 +350,9 @@ class WeaveNode(NodeNetwork):
                 self._env.note_state("mesh", connection.peer.nickname, is_up=True)
                 self._heartbeats.peer_added()
             case ConnectionEnded(connection):
-                self._reachability.connection_ended(self._mesh, connection)
+                self._reachability.connection_ended(
+                    self._mesh, connection, self._allocator.conflict
+                )
             case PeerGone(peer):
                 self._takeover.peer_gone()
                 self._env.log_event("peer gone", describe(peer.name, peer.nickname))
@@ -456,23 +457,22 @@ class WeaveNode(NodeNetwork):
         npc = Wants(WEAVE_NPC, restart_command(WEAVE_NPC), chains=self._policies.chains())
         return [wants, npc, self._pods.wants()]
 
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """Report a node whose ring cannot be merged with this one's."""
+        from podwire.agents.weave.node.reasons import ring_conflict
+
+        if not self._reachability.has_ring_conflict(self._mesh):
+            return ()
+        return [ring_conflict(sorted(node.name for node in self._nodes))]
+
     def reasons(self, question: Question) -> Iterator[Reason]:
-        """Report that the bridge has no address, without which the node routes to no pod."""
-        config = self._machine.config
-        ends = map(parse_address, (question.source or question.address, question.address))
-        is_routed = [each in config.pod_network.pod_cidr for each in ends].count(True) == 1
-        if (
-            self._has_run
-            and is_routed
-            and question.path[-1] == config.name
-            and not self._dataplane.addresses
-        ):
-            cause = (
-                f"The bridge {BRIDGE} of {config.name} has no address ('weave hide'), so the node "
-                "does not route between its pods and other addresses."
-            )
-            command = "podwire", "exec", config.name, "--", "weave", "expose"
-            yield Reason("address-mismatch", cause, "Expose it again", [command])
+        """Report a bridge without an address, and pods whose frames the router drops."""
+        from podwire.agents.weave.node.reasons import hidden_bridge, moved_macs
+
+        if self._has_run and not self._dataplane.addresses:
+            yield from hidden_bridge(question, self._machine)
+        names = {peer_name(node): node.name for node in self._nodes}
+        yield from moved_macs(question, self._machine, self._mesh.data_plane.switch, names)
 
     def status(self) -> dict[str, Any]:
         """The peer's name, its connections and the state of its addresses."""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.node.node_addresses import NodeAddresses
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.devices.tap import Tap
+    from podwire.emulator.net.stack.packet import Drop
 
 
 class MeshDaemon(asyncio.DatagramProtocol):
@@ -188,12 +189,13 @@ class MeshDaemon(asyncio.DatagramProtocol):
 
     # -- frames ------------------------------------------------------------------------------------
 
-    def _capture(self, frame: bytes) -> None:
+    def _capture(self, frame: bytes) -> Drop | None:
         if not self.gate.is_healthy and self._holds(self._capture, frame):
-            return
+            return None
         self._mesh.now = self._loop.time()
-        self._mesh.data_plane.capture(frame)
+        drop = self._mesh.data_plane.capture(frame)
         self.update_soon()
+        return drop
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
         if not self.gate.is_healthy and self._holds(self.datagram_received, data, addr):
@@ -202,7 +204,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
         self._mesh.data_plane.receive_datagram(data, addr)
         self.update_soon()
 
-    def _holds(self, handle: Callable[..., None], *packet: object) -> bool:
+    def _holds(self, handle: Callable[..., Any], *packet: object) -> bool:
         return self.gate.holds(functools.partial(handle, *packet), is_packet=True)
 
     # -- connections -------------------------------------------------------------------------------

@@ -29,11 +29,16 @@ class NodeReachability:
         self._env = env
         # Why the last connection with a peer ended.
         self._ended: dict[int, str] = {}
+        # The peers for which that was their ring.
+        self._conflicting: set[int] = set()
         # Why peers other than nodes could not join.
         self._rejections = RateLimitedWarnings()
 
-    def connection_ended(self, mesh: Mesh, connection: Connection) -> None:
-        """Log it, unless there is another connection with the same node."""
+    def connection_ended(self, mesh: Mesh, connection: Connection, ring_error: str) -> None:
+        """Log it, unless there is another connection with the same node.
+
+        ``ring_error`` is the reason why the last received ring was rejected, if it was.
+        """
         host = connection.address.partition(":")[0]
         others = [each.address.partition(":")[0] for each in mesh.connections.values()]
         if host in others:
@@ -41,6 +46,9 @@ class NodeReachability:
         address, reason = mesh.shown_address(connection.address), connection.close_reason
         if connection.peer is not None:
             self._ended[connection.peer.name] = reason
+            self._conflicting.discard(connection.peer.name)
+            if ring_error and ring_error in reason:
+                self._conflicting.add(connection.peer.name)
             self._env.note_state("mesh", connection.peer.nickname, is_up=False, why=reason)
         elif connection.is_open and host not in [node.underlay for node in self._nodes]:
             if connection.wire.session_key is not None and "decrypted" not in reason:
@@ -52,6 +60,11 @@ class NodeReachability:
                 self._env.log.warning("%s", line)
             return
         self._env.log_event("connection closed", f"{address}: {reason}")
+
+    def has_ring_conflict(self, mesh: Mesh) -> bool:
+        """Return whether a node is disconnected because its ring was rejected."""
+        disconnected = self._conflicting.difference(mesh.connections)
+        return any(peer_name(node) in disconnected for node in self._nodes)
 
     def last_error(self, mesh: Mesh, node: UnderlayEntry) -> str:
         """Why the last connection to a node ended or could not be opened."""

@@ -10,6 +10,7 @@ from podwire.emulator.net.wire.arp import Arp
 if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.ring import Ring
     from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.emulator.net.stack.packet import Drop
 
 # In a larger mesh, an ARP request goes only to the peer whose range has the address.
 MAX_FLOODED_PEERS: Final = 8
@@ -24,13 +25,12 @@ class SandboxRouter:
         self._ring = ring if len(mesh.routes.unicast) > MAX_FLOODED_PEERS else None
         self._runs = runs
 
-    def capture(self, frame: bytes) -> None:
+    def capture(self, frame: bytes) -> Drop | None:
         """See ``UserspaceSwitch``."""
         owner = None
         if self._ring is not None and ethernet.ethertype(frame) == ethernet.ETHERTYPE_ARP:
             owner = self._ring.owner(Arp.parse(frame[ethernet.HEADER_LEN :]).target_ip)
-        if self._runs:
-            self._plane.capture(frame, owner)
+        return self._plane.capture(frame, owner) if self._runs else None
 
     def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
         """See ``UserspaceSwitch``."""

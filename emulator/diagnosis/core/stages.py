@@ -57,6 +57,7 @@ _DROP_STAGES: Final = {
     **dict.fromkeys(("no_socket", "socket_buffer_full", "unknown_protocol"), "delivery"),
     **dict.fromkeys(("link_broken", "qdisc_drop", "neigh_failed", "device_down"), "wire"),
     **dict.fromkeys(("underlay_unknown_peer", "not_for_us", "fdb_miss", "too_big"), "wire"),
+    "mac_invalid_source": "wire",
     **dict.fromkeys(("bad_vni", "bad_checksum"), "tunnel"),
 }
 # The stages that show the last route, or the last rule, among their steps.

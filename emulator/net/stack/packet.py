@@ -42,6 +42,7 @@ class DropReason(enum.StrEnum):
     NEIGH_FAILED = "neigh_failed"
     NEIGH_QUEUE_FULL = "neigh_queue_full"
     FDB_MISS = "fdb_miss"
+    MAC_INVALID_SOURCE = "mac_invalid_source"
     TOO_BIG = "too_big"
     BAD_VNI = "bad_vni"
     NO_SOCKET = "no_socket"

@@ -65,7 +65,7 @@ class Surroundings(Protocol):
     def transmitted(self, nic: Underlay, item: Egress) -> None:
         """Take what a NIC sends."""
 
-    def captured(self, tap: Tap, frame: bytes) -> None:
+    def captured(self, tap: Tap, frame: bytes) -> Drop | None:
         """Take a frame in place of the program of a tap device."""
 
 

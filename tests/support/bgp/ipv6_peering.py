@@ -63,7 +63,11 @@ def join_kernels(kernel: Kernel) -> None:
     root.link_add("eth0", "tap", mac=bytes((2, 0, 0, 0, 0, 1)))
     root.sysctl["net.ipv6.conf.eth0.accept_dad"] = 0
     device = root.device("eth0")
-    device.attach(lambda frame: os.write(tap, frame))
+
+    def transmit(frame: bytes) -> None:
+        os.write(tap, frame)
+
+    device.attach(transmit)
     root.link_set("eth0", up=True)
     root.addr_add("eth0", parse_address(OURS), 64, nodad=True)
     asyncio.get_running_loop().add_reader(tap, lambda: device.write(os.read(tap, 65536)))

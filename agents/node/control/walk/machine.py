@@ -192,13 +192,13 @@ class ImaginedMachine:
             frame = Frame(nic.own_ip(), item.dst_ip, item.kind, item.payload, item.src_port)
             self._path.frames.append(frame)
 
-    def captured(self, tap: Tap, frame: bytes) -> None:
+    def captured(self, tap: Tap, frame: bytes) -> Drop | None:
         """See ``Surroundings``."""
         if self._switch is None or tap.name != self._switch.device:
             self._path.is_unknown = True
-        else:
-            self._switch.capture(frame)
-            self._actions.append(partial(self._flush, self._switch))
+            return None
+        self._actions.append(partial(self._flush, self._switch))
+        return self._switch.capture(frame)
 
     # -- a pod network that forwards in user space -----------------------------------------------
 

@@ -6,7 +6,10 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh import oversize
+from podwire.agents.weave.core.mesh.names import format_name
 from podwire.agents.weave.core.mesh.switch import Switch
+from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.wire import ethernet
 from podwire.emulator.net.wire.ethernet import HEADER_LEN
 from podwire.emulator.net.wire.sleeve import NAME_SIZE, MeshFrame
@@ -56,9 +59,19 @@ class DataPlane:
         """A link has something to send."""
         self._with_output[link] = None
 
-    def capture(self, frame: bytes, only_to: int | None = None) -> None:
-        """Take a frame from the bridge; a broadcast can be limited to one peer."""
-        self._send(self.switch.capture(frame, self._clock(), only_to))
+    def capture(self, frame: bytes, only_to: int | None = None) -> Drop | None:
+        """Take a frame from the bridge; a broadcast can be limited to one peer.
+
+        Returns a Drop if the frame's source is known at another peer.
+        """
+        if copies := self.switch.capture(frame, self._clock(), only_to):
+            self._send(copies)
+            return None
+        source = ethernet.source(frame)
+        if (peer := self.switch.remote_peer_of(source)) is None:
+            return None
+        detail = f"weave knows the source {format_mac(source)} at the peer {format_name(peer)}"
+        return Drop(DropReason.MAC_INVALID_SOURCE, detail)
 
     def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
         """Take a datagram; one that is not from a neighbour is ignored."""

@@ -50,7 +50,7 @@ class Switch:
         destination, source = ethernet.destination(frame), ethernet.source(frame)
         known = self.macs.get(source)
         if known is not None and known.peer != self._own:
-            # It came out of the mesh here.
+            # As upstream, assume a loop: the frame came out of the mesh here.
             return []
         self._learn(source, self._own, known, now)
         if destination == _STP:
@@ -61,6 +61,13 @@ class Switch:
         if there is None:
             return self._broadcast(self._own, frame)
         return [] if there.peer == self._own else self._unicast(self._own, there.peer, frame)
+
+    def remote_peer_of(self, mac: bytes) -> int | None:
+        """Return the other peer at which an address was last seen, if there is one."""
+        known = self.macs.get(mac)
+        if known is None or known.peer == self._own:
+            return None
+        return int.from_bytes(known.peer, "big")
 
     def receive(self, frame: MeshFrame, now: float) -> tuple[bool, list[Copy]]:
         """Take a frame from a neighbour; returns if it goes to the bridge, and copies to send."""

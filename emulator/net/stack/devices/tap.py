@@ -1,7 +1,8 @@
 """The tap device, which exchanges frames with a program.
 
 Transmitted frames go to the attached program one by one, as with /dev/net/tun, and frames that the
-program writes are received.  Without a program, the device drops what it should transmit.
+program writes are received.  Without a program, the device drops what it should transmit.  A
+program that discards a frame can return a Drop, which counters and traces then show.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ class Tap(Device):
     reports_carrier: ClassVar[bool] = True
     qdisc: ClassVar[str] = "fq_codel"
 
-    _program: Callable[[bytes], None] | None = None
+    _program: Callable[[bytes], Drop | None] | None = None
 
     @property
     def carrier(self) -> bool:
         """A program is attached."""
         return self.up and self._program is not None
 
-    def attach(self, program: Callable[[bytes], None] | None) -> None:
+    def attach(self, program: Callable[[bytes], Drop | None] | None) -> None:
         """Send frames to ``program``, replacing the previous one; None detaches it."""
         self._program = program
         if self.master is not None:
@@ -104,12 +105,12 @@ class Tap(Device):
             return dead_loop(self)
         sandbox = kernel.sandbox
         if sandbox is not None:
-            sandbox.world.captured(self, skb.frame())
-            return None
+            return sandbox.world.captured(self, skb.frame())
         if not skb.gso_size:
-            program(skb.frame())
-            return None
+            return program(skb.frame())
         header = skb.dst + skb.src + skb.ethertype.to_bytes(2, "big")
         for data in gso.outer_segments(skb.data, skb.gso_size):
-            program(header + data)
+            drop = program(header + data)
+            if drop is not None:
+                return drop
         return None

@@ -123,6 +123,17 @@ def test_learned_addresses_end_the_flooding() -> None:
     assert node.sent() == [(3, 2, 3, frame(2, mac(4)))]
 
 
+def test_a_local_frame_from_an_address_of_another_peer_is_reported_as_dropped() -> None:
+    node = Node()
+    assert node.plane.capture(frame(1, mac(1))) is None
+    node.receive(3, 4, 1, frame(4, mac(1)))
+    assert node.plane.capture(frame(4))[:2] == (
+        "mac_invalid_source",
+        "weave knows the source 02:00:00:00:00:04 at the peer 00:00:00:00:00:04",
+    )
+    assert node.sent() == []
+
+
 def test_a_removed_neighbour_gets_nothing_not_even_what_was_waiting() -> None:
     node = Node()
     node.plane.capture(frame(1))
