@@ -1,9 +1,9 @@
 """Decides when calico-node's startup runs: at boot, and whenever its container starts.
 
-A separately started node also repeats it once its Kubernetes Node exists.  The user may have
-deleted that object while the node was stopped.  Until the kubelet registers again, kube-controllers
-can delete the Calico Node and the blocks that the startup has taken over.  Upstream cannot start
-that early, because calico-node is a pod.
+A node that is started separately or added later also repeats it once its Kubernetes Node exists.
+The user may have deleted that object while the node was stopped, or the node may not reach the API
+server.  Until the kubelet registers, kube-controllers can delete the Calico Node and the blocks
+that the startup has taken over.  Upstream cannot start that early, because calico-node is a pod.
 """
 
 from __future__ import annotations
