@@ -12,6 +12,7 @@ from podwire.agents.calico.kubecontrollers.node import InformerView, NodeControl
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
 from podwire.agents.calico.kubecontrollers.warning_events import WarningEvents
 from podwire.agents.calico.resource_client import ResourceClient
+from podwire.agents.calico.resources.kinds import resource_key
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.notices import API_SERVER, ETCD
 from podwire.emulator.kube.client.events import EventRecorder
@@ -21,6 +22,7 @@ from podwire.etcd.client import EtcdClient
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
+    from podwire.agents.calico.store.mirror import Mirror
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
@@ -80,5 +82,16 @@ async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> No
             await informers.wait_synced()
             group.create_task(nodes.run(), name="kube-controllers.nodes")
             warnings = WarningEvents(datastore, recorder, env.log, config.families)
+            _follow_configuration(warnings.mirror, nodes)
             group.create_task(recorder.run(), name="kube-controllers.events")
             group.create_task(warnings.run(), name="kube-controllers.warnings")
+
+
+def _follow_configuration(mirror: Mirror, nodes: NodeController) -> None:
+    key = resource_key("KubeControllersConfiguration", "default")
+
+    def configure(_keys: tuple[str, ...]) -> None:
+        stored = mirror.items.get(key)
+        nodes.configure(None if stored is None else stored.value)
+
+    mirror.subscribe([key], configure)

@@ -18,6 +18,7 @@ from podwire.agents.calico.kubecontrollers.core.ipam_garbage import (
     PodKey,
 )
 from podwire.agents.calico.kubecontrollers.core.mirroring import kubernetes_node
+from podwire.agents.calico.resources.controller_settings import leak_grace_s
 from podwire.agents.calico.resources.errors import DatastoreError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import name_of
 from podwire.emulator.base.notices import level_of
@@ -139,13 +140,20 @@ class NodeController:
         self._clock = clock
         self._log = log
         self._garbage = IpamGarbage(grace_s)
-        self._period_s = (grace_s or LEAK_GRACE_S) / 2
         # Kubernetes' Nodes at the last sync.
         self._seen: frozenset[str] = frozenset()
         # Nodes deleted since then; some may have registered after that sync.
         self._deleted: set[str] = set()
         self._wake = asyncio.Event()
         view.on_deletion(self._on_deletion)
+
+    def configure(self, configuration: object) -> None:
+        """Apply the KubeControllersConfiguration; None restores the defaults."""
+        configured_s = leak_grace_s(configuration)
+        grace_s = LEAK_GRACE_S if configured_s is None else configured_s
+        if grace_s != self._garbage.grace_s:
+            self._garbage.grace_s = grace_s
+            self._wake.set()
 
     def _on_deletion(self, node: str) -> None:
         if node:
@@ -155,7 +163,7 @@ class NodeController:
     async def run(self) -> None:
         """Sync after every deletion, and twice in each grace period."""
         while True:
-            pause = self._period_s
+            pause = max((self._garbage.grace_s or LEAK_GRACE_S) / 2, BATCH_S)
             try:
                 await self.sync()
             except (DatastoreError, EtcdError, ApiError, ApiUnreachableError) as error:

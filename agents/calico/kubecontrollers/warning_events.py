@@ -36,18 +36,18 @@ class WarningEvents:
         self._families = families
         self._recorder = recorder
         prefixes = [resource_prefix(kind) for kind in SERVED]
-        self._mirror = Mirror(datastore, prefixes, self._keys_changed, log)
+        self.mirror = Mirror(datastore, prefixes, self._keys_changed, log)
         # The uid and the current warnings of the resources that have any, by key.
         self._reported: dict[str, tuple[str, tuple[str, ...]]] = {}
 
     async def run(self) -> None:
         """Watch the datastore until cancelled."""
-        await self._mirror.run()
+        await self.mirror.run()
 
     def _keys_changed(self, keys: tuple[str, ...]) -> None:
         for key in keys:
             earlier_uid, earlier = self._reported.pop(key, ("", ()))
-            kvp, identity = self._mirror.items.get(key), parse_key(key)
+            kvp, identity = self.mirror.items.get(key), parse_key(key)
             if kvp is None or identity is None:
                 continue
             try:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.calico.resources.controller_settings import leak_grace_field, leak_grace_s
 from podwire.agents.calico.resources.kinds import name_of, namespace_of, spec_of
 from podwire.agents.calico.resources.known_fields import SPECS
 from podwire.agents.calico.resources.net import version_of
@@ -70,6 +71,7 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
             "orchestrator workload node containerID pod endpoint serviceAccountName ipNetworks "
             "ipNATs profiles interfaceName mac ports"
         ),
+        "KubeControllersConfiguration": "controllers.node.leakGracePeriod",
         "ClusterInformation": "clusterGUID clusterType calicoVersion datastoreReady",
     }.items()
 }
@@ -140,6 +142,12 @@ def _findings(resource: Resource) -> Iterator[str]:
             return
         if kind == "BGPConfiguration":
             effective = frozenset(_PER_NODE_BGP.split())
+    if kind == "KubeControllersConfiguration":
+        if name != "default":
+            yield "has no effect: only the name 'default' is read"
+            return
+        if leak_grace_field(resource) is not None and leak_grace_s(resource) is None:
+            yield "spec.controllers.node.leakGracePeriod has no effect: use a duration such as 15m"
     known, same = SPECS.get(kind), AS_EMULATED.get(kind, {})
     if kind == "Tier" and (fixed := BUILT_IN.get(name)):
         effective = frozenset()

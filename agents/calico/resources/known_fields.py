@@ -54,7 +54,7 @@ _FILTER_RULE: Final[Shape] = {
     "communities": _leaves("values"),
     "operations": None,
 }
-# KubeControllersConfiguration is left out: every field of it warns; see ``effective_fields``.
+# KubeControllersConfiguration is left out: its unused fields warn; see ``effective_fields``.
 SPECS: Final[Mapping[str, Shape]] = {
     "FelixConfiguration": _leaves(BOOLEANS + INTEGERS + OTHERS),
     "IPPool": {

@@ -69,7 +69,7 @@ class IpamGarbage:
     """Finds garbage repeatedly; ``grace_s`` 0 keeps addresses until their node is gone."""
 
     def __init__(self, grace_s: float = LEAK_GRACE_S) -> None:
-        self._grace_s = grace_s
+        self.grace_s = grace_s
         self._suspected: dict[_Use, float] = {}
         # When a block was first seen empty, at which sequence number.
         self._empty: dict[Prefix, tuple[float, int]] = {}
@@ -132,10 +132,10 @@ class IpamGarbage:
             return False
         if node_is_gone:
             return True
-        if self._grace_s <= 0:
+        if self.grace_s <= 0:
             return False
         since = self._suspected.setdefault(use, now)
-        return now - since >= self._grace_s
+        return now - since >= self.grace_s
 
     def _empty_blocks(
         self, blocks: Iterable[AllocationBlock], nodes: Collection[str], now: float
@@ -156,7 +156,7 @@ class IpamGarbage:
                 if number != block.sequence_number:
                     since = now
                 empty[block.cidr] = (since, block.sequence_number)
-                if self._grace_s > 0 and now - since >= self._grace_s and left > 1:
+                if self.grace_s > 0 and now - since >= self.grace_s and left > 1:
                     due.append(block.cidr)
                     left -= 1
         self._empty = empty

@@ -27,7 +27,12 @@ from podwire.agents.calico.resources.kinds import new_resource
         ("BGPConfiguration", {"bindMode": "NodeIP", "asNumber": 65000}, "bindMode"),
         ("IPPool", {"cidr": "10.0.0.0/16", "ipip": {"enabled": True}}, "ipip"),
         ("Node", {"bgp": {"asNumber": 1}, "wireguard": {"a": 1}}, "wireguard"),
-        ("KubeControllersConfiguration", {"controllers": {"node": {}}}, "controllers"),
+        (
+            "KubeControllersConfiguration",
+            {"controllers": {"policy": {"a": 1}}},
+            "controllers.policy",
+        ),
+        ("KubeControllersConfiguration", {"controllers": {"node": {"leakGracePeriod": "1m"}}}, ""),
         ("Tier", {"defaultAction": "Pass"}, "defaultAction"),
     ],
 )
@@ -42,6 +47,13 @@ def test_fields_without_effect_are_named(kind: str, spec: dict[str, Any], fields
     ("kind", "name", "spec", "text"),
     [
         ("FelixConfiguration", "mine", {"ipipMTU": 1400}, "only the names 'default' and"),
+        ("KubeControllersConfiguration", "mine", {}, "only the name 'default'"),
+        (
+            "KubeControllersConfiguration",
+            "default",
+            {"controllers": {"node": {"leakGracePeriod": 5}}},
+            "use a duration",
+        ),
         ("IPPool", "lb", {"allowedUses": ["LoadBalancer"]}, "LoadBalancer is not emulated"),
         ("IPAMConfiguration", "default", {"strictAffinity": True}, "calicoctl ipam configure"),
     ],
@@ -79,7 +91,7 @@ def test_each_effective_field_is_used_by_more_than_validation() -> None:
         path.read_text()
         for path in root.rglob("*.py")
         if path.relative_to(root).parts[0] != "resources"
-        or path.name in ("unenforced.py", "tiers.py")
+        or path.name in ("unenforced.py", "tiers.py", "controller_settings.py")
     )
     # The rule lists of a BGPFilter are read as f"{direction}V4".
     paths = {path for kind, paths in EFFECTIVE.items() if kind != "BGPFilter" for path in paths}

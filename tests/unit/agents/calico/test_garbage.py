@@ -206,6 +206,21 @@ async def test_the_controller_releases_leaks_and_forgets_nodes() -> None:
         ] == []
 
 
+@pytest.mark.parametrize(("period", "leaks"), [("30s", 1), ("31s", 0), ("0s", 0), ("soon", 0)])
+async def test_the_grace_period_is_configurable(period: str, leaks: int) -> None:
+    async with cluster() as calico:
+        view = FakeKubernetes("a")
+        resources = ResourceClient(calico.store, calico.clock, random.Random(1))
+        controller = NodeController(view, calico.ipam, resources, calico.clock, logging.Logger("t"))
+        await calico.pool("p", "10.0.0.0/24")
+        await calico.put(new_resource("Node", "a", {}))
+        await calico.take("a", handle="h", secondary={"pod": "web", "namespace": "x", "node": "a"})
+        await controller.sync()
+        controller.configure({"spec": {"controllers": {"node": {"leakGracePeriod": period}}}})
+        calico.now_s += 30
+        assert len((await controller.sync()).leaks) == leaks
+
+
 async def test_a_node_that_has_not_registered_yet_is_left_alone() -> None:
     async with cluster() as calico:
         view = FakeKubernetes()
