@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge routing-judge \
-  component-judge differential conformance upstream clients \
+  soak component-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots animation bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
@@ -278,6 +278,11 @@ judge: setup ## Score trace and diagnose on generated faults [SEEDS=0:200]
 routing-judge: SEEDS ?= 0:1000
 routing-judge: setup ## Test gossip routing on generated graphs [SEEDS=0:1000]
 	$(BIN)/python -m tests.routing_judge --seeds $(SEEDS) --jobs $(CPUS)
+
+# Overlapping faults on each pod network, in virtual time.
+soak: SEEDS ?= 0:25
+soak: setup ## Check that the pod networks recover from generated faults [SEEDS=0:25] [NETWORKS=…]
+	$(BIN)/python -m tests.torture.soak --seeds $(SEEDS) --jobs $(CPUS) $(if $(NETWORKS),--networks $(NETWORKS))
 
 # Separately started components under generated faults.  A sequence mostly waits for timers.
 component-judge: SEEDS ?= 0:5
