@@ -1,4 +1,4 @@
-"""Gossip nodes of 0.3.0 and of today route together at least as well as 0.3.0 does alone."""
+"""Gossip nodes of earlier releases and of today route together."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-RELEASE = "9278417b"
 PACKAGE = "gossip_0_3_0"
+LINK_STATE_PACKAGE = "gossip_0_4_0"
+RELEASES = {PACKAGE: "9278417b", LINK_STATE_PACKAGE: "fefc9292"}
 NODES = 6
 PAIRS = list(itertools.combinations(range(NODES), 2))
 SAMPLES = 40
@@ -40,16 +41,18 @@ CHANCE = 0.05
 
 @pytest.fixture(scope="module", autouse=True)
 def _released_core(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Make the release's protocol core importable under another name."""
-    source, directory = export(RELEASE) / "agents/gossip/core", tmp_path_factory.mktemp("core")
-    for path in source.rglob("*.py"):
-        copy = directory / PACKAGE / path.relative_to(source)
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        copy.write_text(path.read_text().replace("podwire.agents.gossip.core", PACKAGE))
+    """Make the releases' protocol cores importable under other names."""
+    directory = tmp_path_factory.mktemp("core")
+    for package, release in RELEASES.items():
+        source = export(release) / "agents/gossip/core"
+        for path in source.rglob("*.py"):
+            copy = directory / package / path.relative_to(source)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_text(path.read_text().replace("podwire.agents.gossip.core", package))
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(directory)
         yield
-    for name in [name for name in sys.modules if name.startswith(PACKAGE)]:
+    for name in [name for name in sys.modules if name.startswith(tuple(RELEASES))]:
         del sys.modules[name]
 
 
@@ -106,6 +109,26 @@ class ReleasedNode:
         self._counters = counters
 
 
+class LinkStateNode(ReleasedNode):
+    """A member of 0.4.0, which routes by itself."""
+
+    def __init__(self, name: str, ip: int, **options: Any) -> None:
+        streams = importlib.import_module(f"{LINK_STATE_PACKAGE}.streams")
+        options["expected"] = [
+            streams.MemberRecord(*record)._replace(state=streams.MemberState.ALIVE)
+            for record in options["expected"]
+        ]
+        member_class = importlib.import_module(f"{LINK_STATE_PACKAGE}.serf.member").SerfMember
+        self._member = member_class(name, ip, **options)
+
+    @property
+    def next_hops(self) -> Mapping[str, str]:
+        return self._member.next_hops
+
+    def observe_traffic(self, counters: Mapping[str, tuple[int, int]], *, now: float) -> None:
+        self._member.observe_traffic(counters, now=now)
+
+
 def path(network: Network, old: Collection[int], source: int, target: int) -> list[int]:
     """Return the nodes that a packet visits, or [] if it is lost."""
     nodes = [source]
@@ -157,3 +180,23 @@ def test_a_mixed_cluster_delivers_as_much_as_the_release(family: str) -> None:
     for count in (2, 5):
         old = rng.sample(range(NODES), count)
         assert delivered_share(cuts, old, seed=1) >= released - CHANCE, old
+
+
+@pytest.mark.parametrize("family", ["line", "star"])
+@pytest.mark.parametrize("old", [(0, 2, 4), (1, 3, 5)])
+def test_nodes_of_0_4_0_take_part_in_a_recovery(family: str, old: tuple[int, ...]) -> None:
+    def create(name: str, ip: int, **options: Any) -> Any:
+        return (LinkStateNode if name in map(name_of, old) else SerfMember)(name, ip, **options)
+
+    network = Network(Graph(NODES), seed=1, member_class=create)
+    network.start_all()
+    for source, target in PAIRS:
+        start_flow(network, Flow(source, target))
+    network.run_until(5)
+    network.graph.cuts.update(cuts_of(family, list(range(NODES)), random.Random(0)))
+    network.run_until(8)
+    network.refresh_routes()
+    assert all(path(network, (), *pair) for pair in itertools.permutations(range(NODES), 2))
+    network.graph.cuts.clear()
+    network.run_until(13)
+    assert not any(host.member.next_hops or host.failed for host in network.hosts.values())

@@ -60,10 +60,14 @@ class BroadcastQueue:
         often.
         """
         self._count += 1
-        if about in self._updates:
-            self._drop(about)
+        self.discard(about)
         sent = self._limit() // 3 if sent_to_all else 0
         self._insert(about, message, _Place(sent, -len(message), -self._count))
+
+    def discard(self, about: str) -> None:
+        """Remove the message about a member, if there is one."""
+        if about in self._updates:
+            self._drop(about)
 
     def _insert(self, about: str, message: bytes, place: _Place) -> None:
         self._updates[about] = (place, message)

@@ -49,7 +49,8 @@ class Ping(NamedTuple):
     the ping is for one.  A link test is no probe, and its ack carries nothing.  With ``via``, the
     ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
     same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
-    ``digest`` summarizes the sender's link-state graph.
+    ``digest`` summarizes the sender's link-state graph.  ``is_alarm`` asks the receiver to test all
+    of its links.
     """
 
     seq: int
@@ -62,6 +63,7 @@ class Ping(NamedTuple):
     via: int = 0
     family: int = 0
     digest: int = 0
+    is_alarm: bool = False
 
 
 class IndirectPing(NamedTuple):
@@ -147,6 +149,7 @@ _TYPES: Final[dict[int, Any]] = {
             address("Via")._replace(optional=True),
             number("Family", 8)._replace(optional=True),
             number("Digest", 32)._replace(optional=True),
+            truth("Alarm")._replace(optional=True),
         ),
     ),
     MessageType.INDIRECT_PING: (

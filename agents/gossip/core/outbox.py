@@ -93,6 +93,10 @@ class Outbox:
         packet = self._packet([message])
         self._datagrams += [Datagram(packet, member.ip, member.port) for member in members]
 
+    def cancel_broadcast(self, about: str) -> None:
+        """Do not gossip the pending update about a member."""
+        self._updates.discard(about)
+
     def gossip(self, members: Iterable[MemberRecord]) -> None:
         """Send a packet of broadcasts to each member, for as long as any are pending."""
         for member in members:

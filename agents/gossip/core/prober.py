@@ -279,10 +279,11 @@ class Prober:
         """
         links = self._selection.links
         is_suspected = self._table.suspicion(member.name) is not None
+        is_out_of_reach = links.is_probed_by_others(member, now) or links.is_rerouting(now)
         return (
             self._table.is_awaited(member.name, now)
             or links.is_unreliable(member)
-            or (not is_suspected and links.is_probed_by_others(member, now))
+            or (not is_suspected and is_out_of_reach)
         )
 
     def next_seq(self) -> int:

@@ -36,6 +36,10 @@ class LinkKnowledge:
         """True for a member that has a path but no link from here; its neighbors probe it."""
         return False
 
+    def is_rerouting(self, now: float) -> bool:
+        """True if many links have just become silent, so that indirect pings prove nothing."""
+        return False
+
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         """True unless the link between two other members is reported as down."""
         return True

@@ -9,6 +9,7 @@ sends and computes nothing for routing.  docs/gossip.md explains the protocol.
   to wait for them; ``pinger`` sends them.
 - ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
   tunnels and the relays that carry traffic.
+- ``alarm`` makes all nodes test their links at the same time after a large failure.
 - ``flaps`` remembers the links that keep failing, and ``outages`` finds their short failures.
 - ``advertiser`` collects the exceptions, and ``report`` is their format, a serf tag.
 - ``flooding`` brings each update to every node, where random gossip would miss some, and

@@ -7,7 +7,8 @@ sender has no good link to.  In a full mesh there are none, and nothing is sent.
 A sweep is likely to find more links down, so the updates for a neighbor that has not answered it
 yet are held back until it does.
 
-That relies on the senders' reports, which can be out of date; ``digests`` repairs what is missed.
+That relies on the senders' reports, which lag behind a failure.  So when a sender reports more
+broken links, its recent updates are passed to those neighbors too.  ``digests`` repairs the rest.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ BATCH_S: Final = 0.005
 BATCH_EACH_NODE_S: Final = 0.0002
 # The copies of an update that are sent over a lossy link.
 LOSSY_COPIES: Final = 4
+# An update is kept for this long, in case its sender is about to report broken links.
+KEEP_S: Final = 2.0
 
 
 class _Update(NamedTuple):
@@ -31,6 +34,9 @@ class _Update(NamedTuple):
     sender: int
     # A node that gets the update even if the sender has a link to it.
     also_to: int
+    expires_at: float
+    # The neighbors that it has been passed to.
+    passed_to: frozenset[int] = frozenset()
 
 
 class Flooding:
@@ -40,13 +46,23 @@ class Flooding:
         self._graph = graph
         self._links = links
         self._updates: dict[str, _Update] = {}
+        # The last update about each member that has been handled.
+        self._recent: dict[str, _Update] = {}
         # The messages for the neighbors that a sweep is waiting for: one about each member at most.
         self._held: dict[int, dict[str, bytes]] = {}
         self.send_at = math.inf
 
+    @property
+    def suffices(self) -> bool:
+        """True if floods and digests reach every member, so that gossip would only repeat them."""
+        graph = self._graph
+        needs_gossip = graph.other_members or graph.of_earlier_release or self._links.lossy
+        return not graph.is_full_mesh and not needs_gossip
+
     def put(self, about: str, message: bytes, sender: int, now: float, also_to: int = 0) -> None:
         """Queue an update from ``sender``, which is this node's address for its own ones."""
-        self._updates[about] = _Update(message, sender, also_to)
+        self._recent.pop(about, None)
+        self._updates[about] = _Update(message, sender, also_to, now + KEEP_S)
         self._send_soon(now)
 
     def link_answered(self, neighbor: int, now: float) -> None:
@@ -58,13 +74,18 @@ class Flooding:
         delay_s = BATCH_S + BATCH_EACH_NODE_S * len(self._graph.nodes)
         self.send_at = min(self.send_at, now + delay_s)
 
-    def take(self) -> list[tuple[int, list[bytes]]]:
+    def take(self, now: float) -> list[tuple[int, list[bytes]]]:
         """Return neighbors with the messages to send to each; a lossy one is listed repeatedly."""
         neighbors = self._links.neighbors()
         outgoing = {target: held for target, held in self._held.items() if target in neighbors}
-        for about, (message, sender, also_to) in self._updates.items():
-            for target in self._missed_by(sender, neighbors) | (neighbors & {also_to}):
-                outgoing.setdefault(target, {})[about] = message
+        self._recent = {name: each for name, each in self._recent.items() if now < each.expires_at}
+        reporters = set(map(self._graph.address_of, self._updates))
+        again = {name: each for name, each in self._recent.items() if each.sender in reporters}
+        for about, update in (self._updates | again).items():
+            targets = self._missed_by(update.sender, neighbors) | (neighbors & {update.also_to})
+            for target in targets - update.passed_to:
+                outgoing.setdefault(target, {})[about] = update.message
+            self._recent[about] = update._replace(passed_to=update.passed_to | targets)
         in_doubt = outgoing.keys() & self._links.awaited_by_sweep()
         self._held = {target: outgoing.pop(target) for target in in_doubt}
         self._updates, self.send_at = {}, math.inf

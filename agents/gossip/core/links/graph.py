@@ -7,6 +7,7 @@ from zlib import crc32
 
 from podwire.agents.gossip.core.links.paths import first_relays, last_hops
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report, parse_report
+from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
 
@@ -27,6 +28,8 @@ class Graph:
         self.suspected: set[int] = set()
         # The nodes that advertise no report at all.
         self.of_earlier_release: set[int] = set()
+        # The names of the live members that are no nodes, such as serf agents.
+        self.other_members: set[str] = set()
         self._reports: dict[int, Report] = {}
         self._impaired: set[int] = set()
         # The node before each destination, as of the last ``compute_paths``.
@@ -45,6 +48,9 @@ class Graph:
             and record.state is not MemberState.LEFT
             and NodeTags.are_in(record.meta)
         )
+        self.other_members.discard(name)
+        if record is not None and record.state not in GONE and not is_listed:
+            self.other_members.add(name)
         released = 0
         if record is None or not is_listed or record.ip != self.address_of(name):
             released = self._addresses.pop(name, 0)

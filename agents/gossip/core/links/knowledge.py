@@ -67,6 +67,9 @@ class RoutingKnowledge(LinkKnowledge):
         shortest_s = self._settings.suspicion_s(len(self._graph.nodes), expected=0, confirmations=0)
         return now - suspicion.since > shortest_s
 
+    def is_rerouting(self, now: float) -> bool:
+        return self._links.is_rerouting(now)
+
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         nodes = self._graph.nodes
         are_nodes = helper.ip in nodes and target.ip in nodes

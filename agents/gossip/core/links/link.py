@@ -159,6 +159,10 @@ class Link:
             self._is_strict = self._is_strict or strictly
         self.check(now)
 
+    def stop_sparing(self) -> None:
+        """Repeat unanswered pings at the full rate."""
+        self._is_sparing = False
+
     def assume_down(self) -> None:
         """Mark the link as down without a test, because its peer has failed."""
         self._become(LinkState.DOWN)
@@ -192,6 +196,16 @@ class Link:
             + self._policy.retry_s * self._policy.patience
             + self.round_trip.seconds
         )
+
+    @property
+    def shows_loss(self) -> bool:
+        """True if this link answers, but has lost pings lately."""
+        return self.state is not LinkState.DOWN and (self._longest_gap > 0 or self._has_open_gap)
+
+    @property
+    def missed_pings(self) -> int:
+        """The pings that had to be repeated on a link that is up, unless it ``shows_loss``."""
+        return max(0, len(self._pings) - 1) if self.state is LinkState.UP else 0
 
     @property
     def _timeout_s(self) -> float:

@@ -1,8 +1,9 @@
 """Tests this node's links to other nodes, and decides which of them to advertise as broken.
 
-Links rarely break alone.  When one goes down, or another node reports a link to this one, the
-monitor pings all of its links once: a *sweep*.  Only the ends of broken links sweep, so the cost
-follows the size of the failure.
+Links rarely break alone.  When pings go unanswered, or another node reports a link to this one, the
+monitor pings all of its links once: a *sweep*.  It does not wait for the first verdict, so all
+timeouts run concurrently.  Only the ends of silent links sweep, so the cost follows the size of the
+failure.
 
 A silent link can also mean that its peer has died, which SWIM reports to everyone with one message.
 Such a link is *withheld* until there is a sign of life: an indirect ack, or a newer record of the
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 # This many silent nodes may have died together; SWIM probes each.  More mean broken links.
 MAX_WITHHELD: Final = 3
+# A sweep starts when the silent links have missed this many pings in all.
+SWEEP_AFTER_MISSES: Final = 3
 # The links that a sweep starts to test at a time, which a socket's buffer holds the acks of.
 SWEEP_BATCH: Final = 64
 # Retests go out in batches, 12 a second at most: the 29 links of one of 30 nodes take 2.4 s.
@@ -92,10 +95,10 @@ class LinkMonitor:
         self._confirmed: set[int] = set()
         # The neighbors that another node has failed to reach through this one.
         self._missed_by_others: set[int] = set()
-        self._sweep_waiting: list[int] = []
+        self._sweep_waiting: deque[int] = deque()
         self._sweep_open: set[int] = set()
         self._sweep_at = math.inf
-        self._swept_at = -math.inf
+        self.swept_at = -math.inf
         self._retests: deque[int] = deque()
         self._retest_at = math.inf
         self._all_retested_at = self._recovered_at = -math.inf
@@ -110,6 +113,22 @@ class LinkMonitor:
     def is_sweeping(self) -> bool:
         """True while a sweep may still find more broken links."""
         return bool(self._sweep_waiting or self._sweep_open)
+
+    @property
+    def sees_loss(self) -> bool:
+        """True if any link has lost pings lately, so that a short silence means little."""
+        return any(link.shows_loss for link in self._links.values())
+
+    def is_rerouting(self, now: float) -> bool:
+        """True if more links have just become silent than deaths explain, and paths lag behind."""
+        graph = self._graph
+        unrouted = (self.down & graph.nodes.keys()) - graph.next_hops.keys() - graph.cut_off
+        fresh = sum(self._is_freshly_silent(self._links[address], now) for address in unrouted)
+        return fresh + len(self._sweep_open) > MAX_WITHHELD
+
+    def _is_freshly_silent(self, link: Link, now: float) -> bool:
+        fresh_since = now - FRESH_TIMEOUTS * self._policy.timeout_s
+        return link.silent_since is not None and link.silent_since > fresh_since
 
     def awaited_by_sweep(self) -> set[int]:
         """Return the neighbors that have been pinged by the current sweep and have not answered."""
@@ -196,11 +215,18 @@ class LinkMonitor:
         link.measure(now, strictly=self._is_mostly_lossy)
         self._pinger.schedule(link)
 
-    def sweep(self, now: float) -> None:
-        """Test all links that are not down."""
-        if not self.is_sweeping:
-            self._sweep_waiting = sorted(self.neighbors(), reverse=True)
+    def sweep(self, now: float, *, again: bool = False) -> None:
+        """Test all links that are not down; ``again`` also if a sweep is under way."""
+        if again or not self.is_sweeping:
+            # Each node begins after its own address, so two ends reach a link at different times.
+            own = self._graph.own
+            self._sweep_waiting = deque(sorted(self.neighbors(), key=lambda ip: (ip < own, ip)))
             self._sweep_at = now
+
+    def leave_to_peer(self, address: int) -> None:
+        """Skip a link in the current sweep, because its other end is testing it."""
+        if address in self._sweep_waiting:
+            self._sweep_waiting.remove(address)
 
     def heard_from(self, address: int, now: float) -> None:
         """Retest a link that is down, because a ping has arrived over it."""
@@ -214,9 +240,7 @@ class LinkMonitor:
             return
         if link.silent_since is None and link.state is not LinkState.DOWN:
             return
-        fresh_since = now - FRESH_TIMEOUTS * self._policy.timeout_s
-        is_recent = link.silent_since is not None and link.silent_since > fresh_since
-        if link.state is LinkState.DOWN and not is_recent:
+        if link.state is LinkState.DOWN and not self._is_freshly_silent(link, now):
             # The verdict may be from the time when the node was dead.
             link.reopen(now)
             self._pinger.schedule(link)
@@ -291,6 +315,11 @@ class LinkMonitor:
             self._listener.link_faltered(address, now)
         if link.state is not self._recorded_state(address):
             self._record_state(link, now)
+        if is_answered and link.shows_loss:
+            # A few more lost pings must not look like a cut.
+            for awaited in sorted(self._sweep_open):
+                self._links[awaited].stop_sparing()
+                self._pinger.schedule(self._links[awaited])
         if is_answered or link.state is LinkState.DOWN:
             self._sweep_answered(address)
         if self._survey.is_waiting_for(address):
@@ -303,8 +332,8 @@ class LinkMonitor:
                 self._confirmed.discard(address)
                 self._missed_by_others.discard(address)
             self._listener.link_answered(address, now)
-        elif link.overdue_at <= now and self._may_have_died(link):
-            self._listener.link_overdue(address, now)
+        elif link.overdue_at <= now and not self.is_sweeping:
+            self._follow_silence(link, now)
         if is_answered and link.round_trip.is_negligible and self.is_healthy(address):
             self.forget(address, now)
 
@@ -314,10 +343,13 @@ class LinkMonitor:
             return not self._survey.is_waiting_for(address)
         return link.state is LinkState.UP and address in self.lossy
 
-    def _may_have_died(self, link: Link) -> bool:
-        """True unless loss, a larger failure or a sign of life explains a link's silence."""
-        is_explained = self.is_sweeping or link.route.target in self._confirmed
-        return link.state is LinkState.UP and not is_explained
+    def _follow_silence(self, link: Link, now: float) -> None:
+        """Look for a death and for a larger failure, unless loss explains a link's silence."""
+        if link.state is LinkState.UP and link.route.target not in self._confirmed:
+            self._listener.link_overdue(link.route.target, now)
+        misses = (each.missed_pings for each in self._links.values())
+        if not self.sees_loss and sum(misses) >= SWEEP_AFTER_MISSES:
+            self._sweep_after_failure(link, now)
 
     def _may_be_first_clean(self, link: Link) -> bool:
         """True if a link may be the clean one that makes the lossy ones worth advertising."""
@@ -380,7 +412,7 @@ class LinkMonitor:
     def _sweep_after_failure(self, link: Link, now: float) -> None:
         """Sweep, unless the last sweep saw the same failure, or it is a node's failure."""
         address = link.route.target
-        is_recent = link.silent_since is not None and link.silent_since > self._swept_at
+        is_recent = link.silent_since is not None and link.silent_since > self.swept_at
         if (
             is_recent
             and address in self._graph.nodes
@@ -414,9 +446,9 @@ class LinkMonitor:
             self._retest(now)
 
     def _continue_sweep(self, now: float) -> None:
-        self._swept_at = now
+        self.swept_at = now
         for _ in range(min(SWEEP_BATCH, len(self._sweep_waiting))):
-            address = self._sweep_waiting.pop()
+            address = self._sweep_waiting.popleft()
             if address in self._graph.nodes and address not in self.down:
                 link = self._link(address)
                 link.check(now, sparingly=True)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.gossip.core.events import PathChanged
 from podwire.agents.gossip.core.links.accusations import Accusations
 from podwire.agents.gossip.core.links.advertiser import Advertiser
+from podwire.agents.gossip.core.links.alarm import Alarm
 from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.earlier_release import SingleRelays
 from podwire.agents.gossip.core.links.flaps import FlapDamper
@@ -103,9 +104,7 @@ class Router:
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
-        # The report that caused the current sweep.  Its pings pass it on to the other nodes that
-        # it names, which flooding may miss until they have reported their own links.
-        self._alarm = b""
+        self._alarm = Alarm(graph, self._links, policy)
         # The neighbors whose next ping carries the digest.
         self._digest_targets: set[int] = set()
         self._compute_at = self._watch_at = math.inf
@@ -202,6 +201,9 @@ class Router:
             self._flooding.put(name, change.message, sender or graph.own, now, also_to=accused)
         elif needs_flooding:
             self._flooding.put(name, change.message, sender or graph.own, now)
+            is_refutation = was_suspected or change.has_arrived
+            if record.state is MemberState.ALIVE and not is_refutation and self._flooding.suffices:
+                self._outbox.cancel_broadcast(name)
         if record.state is MemberState.ALIVE and self._graph.is_peer(record.ip):
             self._react_to_report(record, now)
 
@@ -210,7 +212,7 @@ class Router:
         links = self._links
         if self._graph.own in self._graph.report(record.ip).down and record.ip not in links.down:
             if links.is_healthy(record.ip):
-                self._alarm = emit_alive(record)
+                self._alarm.report = emit_alive(record)
                 links.sweep(now)
             links.expect_down(record.ip, now)
         else:
@@ -239,6 +241,7 @@ class Router:
 
     def _compute_soon(self, now: float) -> None:
         pause_s = COMPUTE_PAUSE_S + COMPUTE_PAUSE_EACH_NODE_S * len(self._graph.nodes)
+        pause_s *= self._policy.patience
         self._compute_at = min(self._compute_at, max(now, self._computed_at + pause_s))
 
     def joined(self, now: float) -> None:
@@ -257,6 +260,8 @@ class Router:
         if ping.via:
             return
         self._links.heard_from(sender, now)
+        if ping.is_alarm and self._graph.is_peer(sender):
+            self._alarm.heard_from(sender, now)
         requester = self._graph.address_of(ping.requester)
         if self._graph.is_peer(requester):
             self._test_link_to_requester(requester, ping.family, now)
@@ -323,12 +328,14 @@ class Router:
         if target.ip in self._digest_targets:
             self._digest_targets.remove(target.ip)
             ping = ping._replace(digest=self._digests.own)
+        if self._alarm.is_raised:
+            ping = ping._replace(is_alarm=True)
         messages = [emit_message(ping)]
         if target.state is not MemberState.ALIVE and self._has_buddy_system:
             # The target can refute that immediately.
             messages.append(emit_message(Suspect(target.incarnation, target.name, own.name)))
-        if self._alarm and self._links.is_sweeping:
-            messages.append(self._alarm)
+        if self._alarm.report and self._links.is_sweeping:
+            messages.append(self._alarm.report)
         self._outbox.send_exactly(target.ip, target.port, messages)
 
     def _notify_relay(self, route: Route) -> None:
@@ -357,6 +364,7 @@ class Router:
             return -math.inf
         return min(
             self._pinger.get_timer(),
+            self._alarm.get_timer(),
             self._links.get_timer(),
             self._tunnels.get_timer(),
             self._flaps.get_timer(),
@@ -385,6 +393,7 @@ class Router:
             self._digest_targets = self._digests.take_targets(self._links.neighbors(), now)
             for address in sorted(self._digest_targets):
                 self._links.check(address, now)
+        self._alarm.handle_timer(now)
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
         self._flaps.handle_timer(now)
@@ -399,7 +408,7 @@ class Router:
             self._single_relays.ask_relays(now)
             self._compute_soon(now)
         if self._flooding.send_at <= now:
-            for address, messages in self._flooding.take():
+            for address, messages in self._flooding.take(now):
                 self._outbox.send_exactly(address, self._graph.nodes[address].port, messages)
         self._advertiser.collect_changes(now)
 
@@ -421,7 +430,7 @@ class Router:
                 self._table.set_meta(meta)
         if self._links.is_sweeping:
             return
-        self._alarm = b""
+        self._alarm.sweep_ended()
         for address in self._links.withheld():
             self.link_overdue(address, now)
             self._advertiser.update_at = min(self._advertiser.update_at, now + self._interval_s)

@@ -17,7 +17,7 @@ from tests.support.networks.gossip_values import DEAD, LEFT, earlier_node, node
 def flooded_to(near: Neighborhood, sender: int, **options) -> list[int]:
     flooding = Flooding(near.graph, near.links)
     flooding.put("n9", b"update", sender, 0.0, **options)
-    return [target for target, _ in flooding.take()]
+    return [target for target, _ in flooding.take(near.now)]
 
 
 def test_an_update_goes_to_the_neighbors_that_its_sender_has_no_good_link_to() -> None:
@@ -46,8 +46,32 @@ def test_updates_are_batched_and_a_newer_one_replaces_the_older() -> None:
     for now, about, message in ((1.0, "a", b"old"), (1.001, "b", b"other"), (1.002, "a", b"new")):
         flooding.put(about, message, 1, now)
     assert flooding.send_at == pytest.approx(1 + 0.005 + 2 * 0.0002)
-    assert flooding.take() == [(2, [b"new", b"other"])]
-    assert (flooding.send_at, flooding.take()) == (math.inf, [])
+    assert flooding.take(near.now) == [(2, [b"new", b"other"])]
+    assert (flooding.send_at, flooding.take(near.now)) == (math.inf, [])
+
+
+@pytest.mark.parametrize(("later_s", "missed"), [(1.0, [b"early"]), (3.0, [])])
+def test_recent_updates_follow_their_senders_report_once(later_s, missed) -> None:
+    near = Neighborhood(4, node(2, down=[3]))
+    flooding = Flooding(near.graph, near.links)
+    flooding.put("n9", b"early", 2, 0.0)
+    assert flooding.take(0.0) == [(3, [b"early"])]
+    near.update(node(2, down=[3, 4]))
+    flooding.put("n2", b"report", 2, later_s)
+    assert flooding.take(later_s) == [(3, [b"report"]), (4, [b"report", *missed])]
+
+
+def test_flooding_replaces_gossip_only_if_it_reaches_every_member() -> None:
+    def suffices(*records) -> bool:
+        near = Neighborhood(4, *records)
+        return Flooding(near.graph, near.links).suffices
+
+    broken, agent = node(2, down=[3]), node(5)._replace(meta=b"")
+    assert suffices(broken)
+    assert suffices(broken, agent, agent._replace(state=DEAD))
+    assert not suffices()
+    assert not suffices(broken, agent)
+    assert not suffices(broken, earlier_node(4))
 
 
 def test_updates_are_held_until_a_neighbor_answers_the_sweep() -> None:
@@ -57,7 +81,7 @@ def test_updates_are_held_until_a_neighbor_answers_the_sweep() -> None:
     near.links.sweep(0.0)
     near.run(0.1)
     flooding.put("a", b"update", 1, near.now)
-    assert flooding.take() == [(2, [b"update"])]
+    assert flooding.take(near.now) == [(2, [b"update"])]
     flooding.link_answered(2, near.now)
     assert flooding.send_at == math.inf
 
@@ -65,7 +89,7 @@ def test_updates_are_held_until_a_neighbor_answers_the_sweep() -> None:
     near.run(0.6)
     flooding.link_answered(3, near.now)
     assert flooding.send_at < math.inf
-    assert (flooding.take(), flooding.take()) == ([(3, [b"update"])], [])
+    assert (flooding.take(near.now), flooding.take(near.now)) == ([(3, [b"update"])], [])
 
 
 # -- digests ---------------------------------------------------------------------------------------

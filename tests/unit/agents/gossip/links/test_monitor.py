@@ -37,12 +37,12 @@ def test_a_silent_neighbor_is_overdue_after_one_retry_and_down_after_the_timeout
     assert not near.links.is_healthy(2)
 
 
-def test_a_link_that_goes_down_starts_a_sweep_unless_others_accuse_its_peer() -> None:
+def test_three_missed_pings_start_a_sweep_unless_others_accuse_the_peer() -> None:
     near, explained = Neighborhood(), Neighborhood()
     explained.accused_by_others.add(2)
     near.cut(2)
     explained.cut(2)
-    assert (near.pinged(), explained.pinged()) == ([2] * 7 + [3, 4], [2] * 7)
+    assert (near.pinged(), explained.pinged()) == ([2] * 4 + [3, 4] + [2] * 3, [2] * 7)
 
 
 def test_a_sweep_retries_half_as_often_blames_no_peer_and_causes_no_second_sweep() -> None:

@@ -90,6 +90,18 @@ def test_a_line_is_found_without_any_traffic() -> None:
     assert member(network, 5).next_hops == {f"node-{number}": "node-4" for number in range(4)}
 
 
+def test_all_nodes_of_a_line_test_their_links_together_and_suspect_no_node() -> None:
+    network = started(8, (0, 7))
+    changes, reported_at = [], []
+    network.on_state = lambda *change: changes.append(change)
+    network.on_link_update = lambda host: reported_at.append(network.now)
+    cut(network, (pair for pair in itertools.combinations(range(8), 2) if pair[1] > pair[0] + 1))
+    run(network, 2)
+    assert len(member(network, 0).path_to("node-7")) == 6
+    assert (len(reported_at), changes) == (8, [])
+    assert max(reported_at) - min(reported_at) < 0.2
+
+
 def test_three_deaths_under_traffic_cause_no_link_update() -> None:
     network = started(10, *itertools.combinations(range(10), 2))
     for number in (2, 5, 6):
