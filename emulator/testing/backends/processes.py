@@ -87,9 +87,13 @@ class RealTime(Machines):
         if self._initial is None:
             raise not_running()
         status = await fetch_status(self._name)
+        self._follow_nodes(status)
+        return status
+
+    def _follow_nodes(self, status: ClusterStatus) -> None:
+        """Keep a status with other nodes, unless the cluster has stopped in the meantime."""
         if self._initial is not None and _addresses(status) != _addresses(self._initial):
             self._initial = status
-        return status
 
     def machine(self, name: str) -> ComponentStatus:
         """See ``Machines``.  A new node can run pods before ``add_node`` returns."""
