@@ -2,7 +2,8 @@
 
 Transmitted frames go to the attached program one by one, as with /dev/net/tun, and frames that the
 program writes are received.  Without a program, the device drops what it should transmit.  A
-program that discards a frame can return a Drop, which counters and traces then show.
+program that discards a frame can return a Drop, which counters and traces then show.  Any other
+result is ignored.
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ class Tap(Device):
     reports_carrier: ClassVar[bool] = True
     qdisc: ClassVar[str] = "fq_codel"
 
-    _program: Callable[[bytes], Drop | None] | None = None
+    _program: Callable[[bytes], object] | None = None
 
     @property
     def carrier(self) -> bool:
         """A program is attached."""
         return self.up and self._program is not None
 
-    def attach(self, program: Callable[[bytes], Drop | None] | None) -> None:
+    def attach(self, program: Callable[[bytes], object] | None) -> None:
         """Send frames to ``program``, replacing the previous one; None detaches it."""
         self._program = program
         if self.master is not None:
@@ -107,10 +108,11 @@ class Tap(Device):
         if sandbox is not None:
             return sandbox.world.captured(self, skb.frame())
         if not skb.gso_size:
-            return program(skb.frame())
+            result = program(skb.frame())
+            return result if isinstance(result, Drop) else None
         header = skb.dst + skb.src + skb.ethertype.to_bytes(2, "big")
         for data in gso.outer_segments(skb.data, skb.gso_size):
-            drop = program(header + data)
-            if drop is not None:
-                return drop
+            result = program(header + data)
+            if isinstance(result, Drop):
+                return result
         return None
