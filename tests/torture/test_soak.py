@@ -203,3 +203,25 @@ def test_a_known_failure_is_explained_and_its_remedy_works(
     assert result.violations == []
     [remedied] = result.remedied
     assert remedied.startswith(cause)
+
+
+@pytest.mark.slow
+def test_pods_that_start_before_flanneld_move_if_their_subnet_was_taken() -> None:
+    result = runner.Result()
+
+    async def scenario() -> None:
+        async with runner.started("flannel", 0, result) as soak:
+            cluster, claims = soak.cluster, (await soak.reader.read()).claims
+            [subnet] = (each.subnet for each in claims if each.owner == "node-1")
+            key = LEASES + str(subnet).replace("/", "-").encode()
+            async with cluster.crash("node-1/flanneld"):
+                await soak.reader.etcd.put(key, b'{"PublicIP": "172.17.4.250"}')
+                await restart(cluster, "node-1")
+                await cluster.apply(idle_pod("early", "node-1", "early"))
+                assert IPv4Address((await cluster.wait("pod/early"))["status"]["podIP"]) in subnet
+            await asyncio.sleep(5)
+            await soak.reader.etcd.delete(key)
+            await soak.recover()
+
+    podwire.run(scenario, time="virtual")
+    assert (result.violations, result.remedied) == ([], [])

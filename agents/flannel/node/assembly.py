@@ -70,9 +70,10 @@ class FlannelNode(NodeNetwork):
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         root = machine.config.root
-        self.plugin = self._pods = SandboxNetwork(
-            NodeCni(machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng)
+        self._cni = NodeCni(
+            machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng
         )
+        self.plugin = self._pods = SandboxNetwork(self._cni)
         (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
         network = machine.config.pod_network
         assert isinstance(network, FlannelNetworkSettings)
@@ -283,6 +284,8 @@ class FlannelNode(NodeNetwork):
         return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)
 
     def _note_lease(self, attrs: LeaseAttrs, subnets: Sequence[Prefix]) -> None:
+        if not self._leased:
+            self._move_early_pods(subnets)
         lost = (each for each in (*self._former, *self._leased) if each not in subnets)
         self._former, self._leased = self._on_bridge(lost), subnets
         pod_cidrs = pod_cidr_annotation(subnets, self._network.ip_families)
@@ -290,6 +293,18 @@ class FlannelNode(NodeNetwork):
         # The first lease is reported when the node becomes ready.
         if known and known != self._annotations:
             self._machine.annotations_changed()
+
+    def _move_early_pods(self, subnets: Sequence[Prefix]) -> None:
+        """Move the pods that have started in the previous boot's subnet, if that was lost.
+
+        On a real node, they wait for the first lease, because a reboot deletes the subnet file.
+        """
+        root = self._machine.kernel.root
+        if any(link.name == "cni0" for link in root.links()) and self._on_bridge(subnets) != [
+            *subnets
+        ]:
+            root.link_del("cni0")
+            self._machine.renew_pods([*self._cni.ports])
 
     def _note_running(self, knowledge: Callable[[], list[Knowledge]]) -> None:
         self._knowledge, self._is_ready = knowledge, True
