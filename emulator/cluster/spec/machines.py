@@ -163,5 +163,17 @@ def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterS
         check_conflicts(wanted)
     except UsageError as error:
         message = str(error).replace(f"nodes[{index}].", "")
-        raise UsageError(message.replace(f"nodes[{len(spec.nodes)}].", "")) from None
+        message = message.replace(f"nodes[{len(spec.nodes)}].", "")
+        raise UsageError(_without_positions(message, spec)) from None
+    # A /31 or /32 has no broadcast address.
+    if "." in ip and node.network.size > 2 and node.ip == node.network.broadcast:
+        raise UsageError(f"ip: {format_ip(node.ip)} is the broadcast address of {node.network}")
     return wanted
+
+
+def _without_positions(message: str, spec: ClusterSpec) -> str:
+    """Replace the references to entries of ``nodes``, whose positions change with each removal."""
+    for at, node in enumerate(spec.nodes):
+        message = message.replace(f"already nodes[{at}].ip", f"already the address of {node.name}")
+        message = message.replace(f"the name of nodes[{at}]", "the name of a node")
+    return message

@@ -132,3 +132,17 @@ def test_bad_values_are_rejected_in_one_line(text: str, message: str) -> None:
         load_spec(text)
     assert message in str(caught.value)
     assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("name", "ip", "message"),
+    [
+        ("b", "", "name: 'b' is already the name of a node"),
+        ("", "172.17.4.202", "ip: 172.17.4.202 is already the address of b"),
+        ("", "172.17.7.255", "ip: 172.17.7.255 is the broadcast address of 172.17.4.0/22"),
+    ],
+)
+def test_an_added_node_needs_a_usable_name_and_address(name: str, ip: str, message: str) -> None:
+    with pytest.raises(UsageError) as raised:
+        with_node(load_spec("nodes: [a, b]"), name, ip)
+    assert str(raised.value) == message
