@@ -106,7 +106,7 @@ def check_node_name(name: str, where: str, kind: str = "node") -> None:
     if len(name) > MAX_NODE_NAME or not NODE_NAME.fullmatch(name):
         raise UsageError(
             f"{where}: {name!r} is not a valid {kind} name (lower-case letters, digits, "
-            "'-' and '.')"
+            f"'-' and '.'; at most {MAX_NODE_NAME} characters, with a letter or digit at each end)"
         )
     if name in ROLES:
         raise UsageError(f"{where}: {name!r} is the name of another process; choose another")

@@ -146,3 +146,9 @@ def test_an_added_node_needs_a_usable_name_and_address(name: str, ip: str, messa
     with pytest.raises(UsageError) as raised:
         with_node(load_spec("nodes: [a, b]"), name, ip)
     assert str(raised.value) == message
+
+
+@pytest.mark.parametrize(("name", "rule"), [("x" * 64, "at most 63"), ("x-", "at each end")])
+def test_an_invalid_node_name_is_reported_with_its_rule(name: str, rule: str) -> None:
+    with pytest.raises(UsageError, match=rule):
+        with_node(load_spec("nodes: 1"), name, "")
