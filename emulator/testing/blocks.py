@@ -23,6 +23,7 @@ P = ParamSpec("P")
 # The remedies in the messages of code that is shared with the command line, and their replacements.
 _REMEDIES: Final = {
     r" \(podwire \w+\)": "",
+    r"; 'podwire heal .*?' restores it, or ": " (an injected fault); end the fault first, or ",
     r"; 'podwire heal .*?' restores it": " (an injected fault)",
     r"; see '(podwire|kubectl) [^']*'": "",
     r"'podwire hang (\w+)'": r"hang('\1')",

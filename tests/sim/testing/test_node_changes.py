@@ -92,7 +92,8 @@ def test_faults_limit_changes_as_for_the_command() -> None:
             with pytest.raises(PodwireError, match="etcd"):
                 await cluster.remove_node("node-1")
         async with cluster.cut("node-1"):
-            with pytest.raises(PodwireError, match=r"force=True .*; no node was removed"):
+            remedies = r"end the fault first, or use force=True .*; no node was removed"
+            with pytest.raises(PodwireError, match=remedies):
                 await cluster.remove_node("node-1")
         async with cluster.hang("node-1"):
             await cluster.remove_node("node-1", force=True)
