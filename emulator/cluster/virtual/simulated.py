@@ -168,6 +168,8 @@ class SimulatedNode:
         self.pods: dict[str, Sandbox] = {}
         self._specs: dict[str, PodSpec] = {}
         self._numbers = itertools.count()
+        # Such nodes are never removed.
+        self.is_leaving = False
 
     @property
     def entry(self) -> UnderlayEntry:
