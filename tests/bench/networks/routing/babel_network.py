@@ -25,6 +25,11 @@ if TYPE_CHECKING:
 
 # Without split horizon, a node advertises routes on the interface from which it learned them.
 CONFIGURATION: Final = "interface eth0 type wired split-horizon false"
+# The fastest setup found that sends as much as gossip: the traffic goes to hellos instead of
+# periodic updates, and metrics are not smoothed.  Unlike an interface's hello-interval, -H also
+# shortens the delay before a request is repeated.
+EQUAL_TRAFFIC: Final = ("-H", "0.28", "-M", "0", "-C", f"{CONFIGURATION} update-interval 16")
+DEFAULT_TIMERS: Final = ("-C", CONFIGURATION)
 # A relay forwards on the incoming interface, and must not redirect the sender to a cut link.
 _SYSCTLS: Final = (
     "net.ipv4.conf.all.send_redirects=0",
@@ -77,8 +82,8 @@ class BabelNetwork:
 
 
 @contextlib.asynccontextmanager
-async def babel_network(graph: Graph) -> AsyncIterator[BabelNetwork]:
-    """Run one babeld for each node of the graph, without cuts."""
+async def babel_network(setup: Sequence[str], graph: Graph) -> AsyncIterator[BabelNetwork]:
+    """Run one babeld with the options ``setup`` for each node of the graph, without cuts."""
     prefix = f"pw-babel-{os.getpid()}-{graph.name}"
     switch, namespaces = f"{prefix}-switch", [f"{prefix}-{node}" for node in range(graph.nodes)]
     with contextlib.ExitStack() as stack:
@@ -88,7 +93,7 @@ async def babel_network(graph: Graph) -> AsyncIterator[BabelNetwork]:
         await _ip(switch, "link add segment up type bridge mcast_snooping 0")
         for node, name in enumerate(namespaces):
             await _connect(switch, name, node)
-            daemon = stack.enter_context(_start_babeld(name, Path(folder, str(node))))
+            daemon = stack.enter_context(_start_babeld(name, Path(folder, str(node)), setup))
             stack.callback(daemon.kill)
         yield BabelNetwork(switch, namespaces)
 
@@ -112,8 +117,8 @@ async def _connect(switch: str, namespace: str, node: int) -> None:
     await _ip(namespace, "link set eth0 up")
 
 
-def _start_babeld(namespace: str, files: Path) -> subprocess.Popen[bytes]:
-    options = ["-c", os.devnull, "-C", CONFIGURATION]
+def _start_babeld(namespace: str, files: Path, setup: Sequence[str]) -> subprocess.Popen[bytes]:
+    options = ["-c", os.devnull, *setup]
     options += ["-I", f"{files}.pid", "-S", f"{files}.state", "-L", f"{files}.log"]
     return subprocess.Popen(["ip", "netns", "exec", namespace, "babeld", *options])
 

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
 
     Network = PodNetwork | babel_network.BabelNetwork
 
-# Gossip's recovery time may be at most this share of babeld's.
-TARGET_RATIO: Final = 0.3
+# babeld with as much idle traffic as gossip, whose recovery may take this share of its time.
+RIVAL: Final = "babeld-equal"
+TARGET_RATIO: Final = 0.6
 # Two of gossip's and Weave's full exchanges, and about four of babeld's.
 IDLE_S: Final = 60.0
 # Weave needs up to 60 s to notice a silent peer.
@@ -47,10 +48,13 @@ class System(NamedTuple):
 SYSTEMS: Final = {
     "gossip": System(functools.partial(pod_network, "gossip"), 1),
     "weave": System(functools.partial(pod_network, "weave"), 4),
-    "babeld": System(babel_network.babel_network, len(GRAPHS)),
+    "babeld": System(
+        functools.partial(babel_network.babel_network, babel_network.DEFAULT_TIMERS), len(GRAPHS)
+    ),
+    RIVAL: System(functools.partial(babel_network.babel_network, babel_network.EQUAL_TRAFFIC), 1),
 }
-# Gossip runs alone, because only its recovery is short enough to depend on the host's load.
-STAGES: Final = (("gossip",), ("weave", "babeld"))
+# A system runs alone if its recovery is short enough to depend on the host's load.
+STAGES: Final = (("gossip",), (RIVAL,), ("weave", "babeld"))
 
 
 class Result(NamedTuple):
@@ -111,12 +115,12 @@ def print_results(
     names: Sequence[str], graphs: Sequence[Graph], results: Mapping[tuple[str, str], Result]
 ) -> None:
     """Print a Markdown table of recovery times, and one of idle traffic."""
-    has_ratio = {"gossip", "babeld"} <= set(names)
-    ratio_title = [f"gossip / babeld (target: {TARGET_RATIO})"] if has_ratio else []
+    has_ratio = {"gossip", RIVAL} <= set(names)
+    ratio_title = [f"gossip / {RIVAL} (target: {TARGET_RATIO})"] if has_ratio else []
     _print_header("Graph", "Nodes", "Cut links", *names, *ratio_title)
     for graph in graphs:
         times = {name: results[name, graph.name].recovery_s for name in names}
-        ratio = [_format_ratio(times["gossip"], times["babeld"])] if has_ratio else []
+        ratio = [_format_ratio(times["gossip"], times[RIVAL])] if has_ratio else []
         _print_row(
             graph.name, graph.nodes, len(graph.cuts), *map(_format_s, times.values()), *ratio
         )
@@ -152,9 +156,9 @@ def main(arguments: Sequence[str] = ()) -> None:
         sys.exit(f"unknown system or graph {unknown[0]!r} (known: {', '.join(known)})")
     graphs = [graph for graph in GRAPHS if graph.name in arguments] or GRAPHS
     names = [name for name in SYSTEMS if name in arguments] or list(SYSTEMS)
-    if "babeld" in names and (reason := babel_network.why_not()):
+    if {"babeld", RIVAL} & set(names) and (reason := babel_network.why_not()):
         print(f"skipping babeld: {reason}")
-        names.remove("babeld")
+        names = [name for name in names if name not in ("babeld", RIVAL)]
 
     results = {}
     for stage in STAGES:

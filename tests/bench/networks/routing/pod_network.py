@@ -1,4 +1,4 @@
-"""A Podwire cluster of processes, with one pod on each node."""
+"""A Podwire cluster of processes, with pods for the echoes."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import os
 from typing import TYPE_CHECKING, Any
 
 import podwire
+from podwire.emulator.base.fault_kinds import KINDS
 
 if TYPE_CHECKING:
     import asyncio
@@ -17,32 +18,40 @@ if TYPE_CHECKING:
 
 
 class PodNetwork:
-    """The running cluster; its cuts last until ``stack`` closes."""
+    """The running cluster.  ``nodes`` have a pod each, and are referred to by their positions."""
 
     def __init__(
-        self, cluster: podwire.Cluster, addresses: Sequence[str], stack: contextlib.AsyncExitStack
+        self, cluster: podwire.Cluster, nodes: Sequence[int], addresses: Sequence[str]
     ) -> None:
         self._cluster = cluster
-        self._stack = stack
+        self._nodes = nodes
         self.addresses = addresses
 
     async def listen(
         self, node: int, port: int, factory: Callable[[], asyncio.DatagramProtocol]
     ) -> Any:
         """See ``Endpoints``."""
-        network = self._cluster.network(f"echo-{node}")
+        network = self._cluster.network(f"echo-{self._nodes[node]}")
         transport, _ = await network.create_datagram_endpoint(factory, (self.addresses[node], port))
         return transport
 
     async def read_file(self, node: int, path: str) -> str:
         """Return a file as a node sees it."""
-        return (await self._cluster.exec(f"node-{node}", "cat", path)).stdout
+        return (await self._cluster.exec(self._name(node), "cat", path)).stdout
 
     async def cut(self, links: Sequence[Link]) -> None:
-        """Drop all packets on these links, in both directions."""
+        """Drop all packets on these links, in both directions.
+
+        They fail in one step, as babeld's do; ``Cluster.cut`` would need a call for each node.
+        """
+        injector, faults = await self._cluster._injector(), []
         for near, own_links in itertools.groupby(sorted(links), key=lambda link: link[0]):
-            far = ",".join(f"node-{other}" for _, other in own_links)
-            await self._stack.enter_async_context(self._cluster.cut(f"node-{near}", far))
+            far = ",".join(self._name(other) for _, other in own_links)
+            faults += await injector.plan(KINDS["cut"], self._name(near), far)
+        await injector.add(faults)
+
+    def _name(self, node: int) -> str:
+        return f"node-{self._nodes[node]}"
 
 
 @contextlib.asynccontextmanager
@@ -50,9 +59,13 @@ async def pod_network(network: str, graph: Graph) -> AsyncIterator[PodNetwork]:
     """Run a cluster with the nodes of the graph, without cuts."""
     name = f"{network}-{graph.name}-{os.getpid()}"
     cluster = podwire.Cluster(name=name, nodes=graph.nodes, network=network, dns=False)
-    async with cluster, contextlib.AsyncExitStack() as stack:
-        addresses = [await _start_pod(cluster, node) for node in range(graph.nodes)]
-        yield PodNetwork(cluster, addresses, stack)
+    async with cluster:
+        yield await start_pods(cluster, range(graph.nodes))
+
+
+async def start_pods(cluster: podwire.Cluster, nodes: Sequence[int]) -> PodNetwork:
+    """Start a pod on each of these nodes."""
+    return PodNetwork(cluster, nodes, [await _start_pod(cluster, node) for node in nodes])
 
 
 async def _start_pod(cluster: podwire.Cluster, node: int) -> str:
