@@ -119,8 +119,8 @@ def test_a_split_after_force_leave(
 
 def test_a_split_after_pruning_is_found_without_pods(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
-        # In its first minute, a member looks for the others more often.
-        await asyncio.sleep(MERGED_S)
+        # Members look for pruned seeds at 81 s and 111 s; the split lies between these attempts.
+        await asyncio.sleep(83)
         await split(cluster, [["node-0", "node-1"], ["node-2"]], "-prune")
         (finding,) = await cluster.diagnose()
         assert "node-0's member list lacks node-2" in finding.cause
