@@ -43,6 +43,7 @@ async def add_nodes(
             raise UsageError(operator.no_racks)
         if fault := await operator.write_fault(status):
             raise PodwireError(f"{fault}; no node was added")
+        _warn_of_shared_address(operator, status, ip)
         for index, wanted in enumerate(names):
             following = names[index + 1 :]
             try:
@@ -62,6 +63,16 @@ async def add_nodes(
                 operator.report(f"{name} joined")
             added.append(name)
     return added
+
+
+def _warn_of_shared_address(operator: Operator, status: ClusterStatus, addresses: str) -> None:
+    """A cluster file may put a server on a node, but running nodes do not follow such a change."""
+    for server in (status["controlplane"], status["etcd"]):
+        if (ip := server.get("ip")) and ip in addresses.split(","):
+            operator.warn(
+                f"{ip} is also the address of {server['name']}, so the new node's pods may be "
+                "unreachable; give the node another address"
+            )
 
 
 async def _join(

@@ -195,3 +195,11 @@ def test_a_gossip_node_that_joins_yields_a_subnet_that_it_could_not_know() -> No
         assert await start_pod(cluster, "old", "node-1") == before
 
     run(scenario, network="gossip", ip_family="dual")
+
+
+def test_a_node_at_the_address_of_a_server_causes_a_warning() -> None:
+    async def scenario(cluster: podwire.Cluster) -> None:
+        with pytest.warns(RuntimeWarning, match="is also the address of controlplane"):
+            await cluster.add_node(ip="172.17.4.101")
+
+    run(scenario)
