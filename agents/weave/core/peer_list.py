@@ -19,18 +19,22 @@ NAMESPACE: Final = "kube-system"
 CONFIG_MAP: Final = "weave-net"
 PREFIX: Final = "kube-peers.weave.works/"
 PEERS: Final = f"{PREFIX}peers"
+# The nodes that are missing from that list, in the same format, the latest last.  They can own
+# addresses, and only this distinguishes them from external peers.
+UNLISTED: Final = "podwire/unlisted-peers"
+MAX_UNLISTED: Final = 256
 # Names the peer that owned the whole first ring, if nodes were started separately.
 FOUNDER: Final = "podwire/ipalloc-init"
 _SEED: Final = re.compile(r"seed=((?:[0-9a-f]{2}:){5}[0-9a-f]{2})")
 
 
-def nodes_of(annotations: Annotations) -> dict[str, str]:
+def nodes_of(annotations: Annotations, key: str = PEERS) -> dict[str, str]:
     """The names of the Nodes, by those of their peers.
 
     A damaged list counts as empty: nodes add themselves to a new one when they start.
     """
     try:
-        peers = json.loads(annotations.get(PEERS, "{}")).get("Peers") or ()
+        peers = json.loads(annotations.get(key, "{}")).get("Peers") or ()
         return {str(each["PeerName"]): str(each["NodeName"]) for each in peers}
     except (AttributeError, KeyError, TypeError, ValueError):
         return {}
@@ -75,20 +79,28 @@ def begin_takeover(annotations: Annotations, peer: str, taker: str) -> dict[str,
     return {**annotations, _taker(peer): taker}
 
 
+def note_unlisted(annotations: Annotations, nodes: Mapping[str, str]) -> dict[str, str]:
+    """Record that these peers are or were nodes of the cluster."""
+    earlier = (each for each in nodes_of(annotations, UNLISTED).items() if each[0] not in nodes)
+    latest = [*earlier, *nodes.items()][-MAX_UNLISTED:]
+    return {**annotations, UNLISTED: _write(dict(latest))}
+
+
 def add_orphan(annotations: Annotations, peer: str, node: str) -> dict[str, str]:
     """List a peer that owns addresses but is gone, so that one other peer can take over."""
     return {**annotations, PEERS: _write({peer: node} | nodes_of(annotations))}
 
 
 def remove(annotations: Annotations, peer: str) -> dict[str, str]:
-    """Forget a peer that owns nothing more, with all that it wanted to take over."""
+    """Unlist a peer that owns nothing more, and cancel the takeovers that it has begun."""
     kept = {
         key: value for key, value in annotations.items() if key != _taker(peer) and value != peer
     }
     nodes = nodes_of(annotations)
-    if nodes.pop(peer, None) is not None:
-        kept[PEERS] = _write(nodes)
-    return kept
+    node = nodes.pop(peer, None)
+    if node is None:
+        return kept
+    return note_unlisted(kept | {PEERS: _write(nodes)}, {peer: node})
 
 
 def _taker(peer: str) -> str:

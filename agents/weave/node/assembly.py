@@ -142,7 +142,7 @@ class WeaveNode(NodeNetwork):
         self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
         self._takeover = Takeover(
             self._name,
-            self._nodes.initial_peer_list(),
+            self._nodes,
             self._addresses,
             env,
             lambda peer: peer in self._mesh.routes.unicast,

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import functools
 import hashlib
+from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh.records import MAX_PEERS
 from podwire.agents.weave.core.node_moves import Place, find_moves
+from podwire.agents.weave.core.peer_list import MAX_UNLISTED
 from podwire.agents.weave.node.node_addresses import NodeAddresses
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_mac, local_mac, parse_ip
@@ -55,6 +57,7 @@ class KnownNodes:
             raise UsageError(f"node {config.name} is not in the cluster file")
         self.own = own
         self._nodes = config.nodes if config.find_nodes is None else (own,)
+        self._removed: deque[UnderlayEntry] = deque(maxlen=MAX_UNLISTED)
         self.addresses = NodeAddresses(
             own.underlay, [(node.underlay, node.ip) for node in self._nodes], machine.real_address
         )
@@ -71,7 +74,14 @@ class KnownNodes:
         """Return the names of the Node objects to write to a new peer list, by peer name."""
         config = self._machine.config
         # A separately started node lists itself before it owns addresses.
-        nodes = config.nodes if config.find_nodes is None else (self.own,)
+        return self._object_names(config.nodes if config.find_nodes is None else (self.own,))
+
+    def past_and_present(self) -> dict[int, str]:
+        """Return the names of the Node objects by peer name, including those of removed nodes."""
+        return self._object_names((*self._removed, *self._nodes))
+
+    def _object_names(self, nodes: Iterable[UnderlayEntry]) -> dict[int, str]:
+        config = self._machine.config
         uses_names = config.kubernetes_name == config.name
         return {peer_name(node): node.name if uses_names else node.ip for node in nodes}
 
@@ -120,6 +130,7 @@ class KnownNodes:
         for node in self._nodes:
             if node.name == name:
                 daemon.disconnect_peer(peer_name(node), "removed")
+                self._removed.append(node)
                 self._forget_address(node, daemon)
         self._nodes = tuple(node for node in self._nodes if node.name != name)
 

@@ -3,9 +3,9 @@
 The API server is queried only about unreachable peers: while all are reachable it is not needed,
 and a Node that was deleted by mistake keeps its addresses as long as its machine runs.
 
-Unlike upstream, it also takes over from an *orphan*: an owner that is missing from the peer list.
-Such a peer has left during a partition, has received a range after it left, or has never reached
-the API server.
+Unlike upstream, it also takes over from an *orphan*: a former node that owns addresses, but is
+missing from the peer list.  It has left during a partition, has received a range after it left, or
+has never reached the API server.  An external peer, which never was a node, keeps its addresses.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.weave.node.addresses import Addresses
+    from podwire.agents.weave.node.known_nodes import KnownNodes
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
@@ -50,19 +51,18 @@ ORPHAN_S: Final = 70.0
 
 
 class Takeover:
-    """What one peer does; ``is_reached`` reports whether the mesh has a route to a peer.
-
-    ``cluster`` has the names of all Nodes that are known from the start, by those of their peers.
-    """
+    """What one peer does; ``is_reached`` reports whether the mesh has a route to a peer."""
 
     def __init__(
         self,
         peer: int,
-        cluster: Mapping[int, str],
+        known: KnownNodes,
         addresses: Addresses,
         env: RoleEnv,
         is_reached: Callable[[int], bool],
     ) -> None:
+        self._known = known
+        cluster = known.initial_peer_list()
         self._peer, self._node = peer, cluster[peer]
         self._cluster = {format_name(each): node for each, node in cluster.items()}
         self._addresses = addresses
@@ -147,28 +147,43 @@ class Takeover:
             await wait_for_event(self._peer_gone, RECHECK_S)
         await asyncio.sleep(self._env.rng.random() * 2 * POLL_S * self._count_reached())
         if missing := self.missing():
-            nodes = peer_list.nodes_of(_annotations(await self._read()))
+            annotations = _annotations(await self._read())
+            nodes = peer_list.nodes_of(annotations)
             for peer in missing:
                 node = nodes.get(format_name(peer))
                 if node is not None and await self._is_gone(node):
                     await self._take_over(peer, node)
-            await self._take_over_orphans(nodes)
+            await self._take_over_orphans(await self._find_orphans(annotations), nodes)
 
-    async def _take_over_orphans(self, listed: Mapping[str, str]) -> None:
-        """Take over from the owners that are not in the peer list, once that is safe."""
-        allocator = self._addresses.allocator
-        orphans = [peer for peer in self.missing() if format_name(peer) not in listed]
-        peers = filter(self._is_reached, allocator.nicknames)
+    async def _find_orphans(self, annotations: Mapping[str, str]) -> dict[int, str]:
+        """Return the Nodes of the orphans, and record those that only this node may know."""
+        listed = peer_list.nodes_of(annotations)
+        recorded = peer_list.nodes_of(annotations, peer_list.UNLISTED)
+        orphans = {}
+        for peer in self.missing():
+            name = format_name(peer)
+            if name in listed:
+                continue
+            if name in recorded:
+                orphans[peer] = recorded[name]
+            elif node := self._known.past_and_present().get(peer):
+                orphans[peer] = node
+                await self._change(functools.partial(peer_list.note_unlisted, nodes={name: node}))
+        return orphans
+
+    async def _take_over_orphans(
+        self, orphans: Mapping[int, str], listed: Mapping[str, str]
+    ) -> None:
+        """Take over from the orphans, once that is safe."""
+        peers = filter(self._is_reached, self._addresses.allocator.nicknames)
         reached = {self._node, *(listed.get(format_name(peer)) for peer in peers)}
         for node in listed.values():
             if orphans and node not in reached and not await self._is_gone(node):
-                orphans = []
+                orphans = {}
         now = self._env.clock.monotonic()
         self._orphaned_at = {peer: self._orphaned_at.get(peer, now) for peer in orphans}
         for peer in [peer for peer in orphans if now - self._orphaned_at[peer] >= ORPHAN_S]:
-            name = format_name(peer)
-            # Nicknames are not stored, so a restart of all peers loses that of an orphan.
-            node = allocator.nicknames.get(peer, name)
+            name, node = format_name(peer), orphans[peer]
             # A reachable node of this name is its replacement.
             if node in reached or await self._is_gone(node):
                 await self._change(functools.partial(peer_list.add_orphan, peer=name, node=node))

@@ -9,6 +9,9 @@ import pytest
 
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.network import Weave
+from podwire.agents.weave.node import assembly
+from podwire.agents.weave.node.known_nodes import KnownNodes
+from podwire.agents.weave.node.takeover import ORPHAN_S, Takeover
 from podwire.emulator.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.sim.world import World, simulate
@@ -20,6 +23,8 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 POOL = Prefix.parse("10.32.0.0/12")
+# The name of a peer that is not a node.
+EXTERNAL = 0x020000000001
 
 
 async def addresses(nodes: Iterable[SimulatedNode]) -> list[str]:
@@ -129,5 +134,34 @@ def test_a_node_that_is_reset_twice_waits_for_an_address(tmp_path: Path) -> None
         await world.until(lambda: two.is_ready, within_s=20)
         await asyncio.sleep(60)
         assert len(await addresses([one])) == 1
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("was_node", [False, True])
+def test_an_unlisted_owner_is_taken_over_only_if_it_was_a_node(
+    tmp_path: Path, was_node: bool
+) -> None:
+    async def scenario(world: World) -> None:
+        one, two = await start_nodes(world, Weave(POOL), tmp_path, count=2)
+        await asyncio.sleep(10)
+        with pytest.MonkeyPatch.context() as patch:
+            # The next peer never reaches the API server, and an external one has any name.
+            patch.setattr(Takeover, "run", lambda *_, **__: asyncio.sleep(0))
+            if not was_node:
+                patch.setattr(assembly, "peer_name", lambda _: EXTERNAL)
+                patch.setattr(KnownNodes, "initial_peer_list", lambda _: {EXTERNAL: "external"})
+            unlisted = one.add_node()
+            unlisted.start()
+            await world.until(lambda: unlisted.is_ready, within_s=30)
+        await unlisted.kill()
+        unlisted.api.nodes.remove(unlisted.name)
+        for node in (one, two):
+            node.network.peers_changed([], [unlisted.entry])
+        await asyncio.sleep(ORPHAN_S - 1)
+        assert await owns_something(one, unlisted)
+        await asyncio.sleep(ORPHAN_S)
+        assert await owns_something(one, unlisted) != was_node
 
     simulate(scenario)

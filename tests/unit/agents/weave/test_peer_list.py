@@ -6,12 +6,15 @@ import pytest
 
 from podwire.agents.weave.core.peer_list import (
     FOUNDER,
+    MAX_UNLISTED,
     PEERS,
+    UNLISTED,
     add,
     begin_takeover,
     elect_founder,
     founder_of,
     nodes_of,
+    note_unlisted,
     remove,
 )
 
@@ -56,7 +59,7 @@ def test_one_peer_at_a_time_takes_over() -> None:
     # After a restart, the same peer continues the takeover.
     assert begin_takeover(begun, ONE, TWO) == begun
     done = remove(begun, ONE)
-    assert done == listed(TWO, THREE)
+    assert done == listed(TWO, THREE) | {UNLISTED: listed(ONE)[PEERS]}
     assert begin_takeover(done, ONE, THREE) is None
 
 
@@ -80,3 +83,9 @@ def test_the_first_peer_is_the_founder_even_after_its_removal() -> None:
     for each in (elected, remove(elected, first)):
         assert founder_of(each) == 0x020000000001
         assert elect_founder(each, second, {second: "b"}) is None
+
+
+def test_only_the_latest_unlisted_nodes_are_recorded() -> None:
+    full = note_unlisted({}, {str(number): "old" for number in range(MAX_UNLISTED)})
+    recorded = nodes_of(note_unlisted(full, {"0": "again", ONE: "new"}), UNLISTED)
+    assert [*recorded] == [*map(str, range(2, MAX_UNLISTED)), "0", ONE]
