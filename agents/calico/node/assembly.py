@@ -212,9 +212,8 @@ class CalicoNode(NodeNetwork):
             )
             await self._registration.boot(tunnels)
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
-            if self._config.find_nodes is not None or self._config.joins_later:
-                wait = self._registration.repeat_after_kubelet(self._client)
-                group.create_task(wait, name="calico.kubelet")
+            wait = self._registration.repeat_after_kubelet(self._client)
+            group.create_task(wait, name="calico.kubelet")
             group.create_task(self._registration.run(self._cni), name="calico.registration")
             group.create_task(self._run_felix(daemon_env), name="calico.felix")
             if self._env.gathers:

@@ -1,6 +1,6 @@
 """Decides when calico-node's startup runs: at boot, and whenever its container starts.
 
-A node that is started separately or added later also repeats it once its Kubernetes Node exists.
+A node that reboots, starts separately or is added also repeats it once its Kubernetes Node exists.
 The user may have deleted that object while the node was stopped, or the node may not reach the API
 server.  Until the kubelet registers, kube-controllers can delete the Calico Node and the blocks
 that the startup has taken over.  Upstream cannot start that early, because calico-node is a pod.
@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.calico.cni.core.conf import NODENAME_FILE
 from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
@@ -19,6 +20,7 @@ from podwire.agents.calico.resources.kinds import new_resource, spec_of
 from podwire.agents.kubelet.core.node import node_labels
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NODES
 from podwire.emulator.net.faults import FELIX
@@ -69,6 +71,9 @@ class Registration:
         self._ipam = ipam
         self._address = address
         self._is_due = asyncio.Event()
+        self._is_reboot = (machine.config.root / NODENAME_FILE).exists()
+        # In whole seconds, like the timestamps of objects.
+        self._booted_at = int(machine.env.clock.time())
 
     async def boot(self, tunnels: TunnelAddresses) -> None:
         """Register, apply the cluster file, and assign the tunnels' addresses before any pod's."""
@@ -87,15 +92,22 @@ class Registration:
         self._is_due.set()
 
     async def repeat_after_kubelet(self, client: RestClient) -> None:
-        """Register again when Kubernetes has the node's object."""
+        """Register again when Kubernetes has the node's object, if it may have been missing."""
+        if self._config.find_nodes is not None or self._config.joins_later:
+            await self._until_created(client)
+            self.repeat()
+        elif self._is_reboot and await self._until_created(client) >= self._booted_at:
+            self.repeat()
+
+    async def _until_created(self, client: RestClient) -> float:
+        """Wait for the Kubernetes Node, and return the time of its creation."""
         while True:
             try:
-                await client.get(NODES, "", self._config.kubernetes_name)
+                node = await client.get(NODES, "", self._config.kubernetes_name)
             except (ApiError, ApiUnreachableError):
                 await asyncio.sleep(POLL_S)
             else:
-                self.repeat()
-                return
+                return parse_rfc3339(node["metadata"].get("creationTimestamp")) or 0.0
 
     async def run(self, cni: CalicoCni) -> None:
         """Register after each ``repeat``, until cancelled; ``TunnelAddresses`` follows the Node."""

@@ -63,3 +63,21 @@ async def test_without_system_pods_felix_registers_it(podwire_cluster: Cluster) 
     await asyncio.sleep(SETTLED_S)
     kinds = {each.kind for each in await cluster.diagnose()}
     assert kinds & {"node-unregistered", "calico-node-missing"} == {"node-unregistered"}
+
+
+@pytest.mark.podwire(**SETTINGS)
+async def test_a_deleted_node_that_reboots_registers_after_its_kubelet(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    async with cluster.cut("node-1", "controlplane"):
+        async with cluster.crash("node-1"):
+            pass
+        # The controller handles the deletion between calico-node's startup and the kubelet's.
+        await sh(cluster, "node-0", "kubectl delete node node-1")
+        await asyncio.sleep(5)
+        assert "node-1" not in await sh(cluster, "node-0", "calicoctl get nodes")
+    await asyncio.sleep(SETTLED_S)
+    assert "node-1" in await sh(cluster, "node-0", "kubectl get nodes")
+    assert "node-1" in await sh(cluster, "node-0", "calicoctl get nodes")
+    assert await cluster.diagnose() == []
