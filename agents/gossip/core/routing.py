@@ -256,6 +256,11 @@ class PodRoutes:
         return next((name for name, own in self._ipv6.items() if own.network == address), "")
 
     @property
+    def has_conflicts(self) -> bool:
+        """True if any subnet has several claimants."""
+        return bool(self._shared)
+
+    @property
     def is_contested_by_age(self) -> bool:
         """True if a claimant of one of this node's subnets advertises when it started."""
         return any(

@@ -305,7 +305,7 @@ class GossipNode(NodeNetwork):
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)
             await env.gate.until_open()
-            self._subnets.give_back(self._now())
+            self._subnets.give_back(self._now(), is_scarce=self._routes.has_conflicts)
 
     def _known_subnets(self) -> Known:
         """The subnets of others; at the start only those that another member has reported."""
@@ -415,7 +415,10 @@ class GossipNode(NodeNetwork):
         if not self._has_run:
             return ()
         first, *others = self._dataplane.wants(self._addresses.of_node)
-        sessions = reports.member_sessions(self._member, self._addresses.of_member, self._now())
+        lost = [str(subnet) for subnet, _ in self._routes.lost]
+        sessions = reports.member_sessions(
+            self._member, self._addresses.of_member, self._now(), lost
+        )
         return [first._replace(sessions=sessions), *others, self._pods.wants()]
 
     def reasons(self, question: Question) -> Iterator[Reason]:

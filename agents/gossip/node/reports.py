@@ -15,7 +15,7 @@ from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.streams import MemberRecord
@@ -41,7 +41,10 @@ MAX_NAMES: Final = 3
 
 
 def member_sessions(
-    membership: Membership, address_of: Callable[[MemberRecord], int], now: float
+    membership: Membership,
+    address_of: Callable[[MemberRecord], int],
+    now: float,
+    lost_subnets: Sequence[str] = (),
 ) -> list[Session]:
     """Return the member list as sessions; see ``Session.membership`` for those that are none."""
     sessions = []
@@ -50,6 +53,7 @@ def member_sessions(
         if member.name == membership.own.name:
             entry["membership"] = "self"
             entry["relays"] = parse_report(member.meta) is not None
+            entry["lost_subnets"] = [*lost_subnets]
         elif member.state is MemberState.LEFT:
             entry["membership"] = "left"
         elif not NodeTags.are_in(member.meta):

@@ -57,7 +57,7 @@ class OwnSubnets:
         self._known = known
         self._announce = announce
         self._renew_pods = renew_pods
-        # Since when subnets but the first have no pods.
+        # Since when the subnets that can be released have had no pods.
         self._empty: dict[Prefix, float] = {}
         # What happened to pods, and until when status reports it.
         self._moves: dict[str, float] = {}
@@ -148,10 +148,15 @@ class OwnSubnets:
                 "network.podCIDR"
             )
 
-    def give_back(self, now: float) -> None:
-        """Give back subnets that have had no pods for a while, all but the first."""
+    def give_back(self, now: float, *, is_scarce: bool = False) -> None:
+        """Release the subnets that have had no pods for a while, but keep at least one.
+
+        The first has the tunnel's address and is the Node's ``podCIDR``, so it is released only if
+        ``is_scarce`` reports that nodes share a subnet.
+        """
         used = {subnet for subnet in self.current if self._pods.sandboxes_in(subnet)}
-        empty = [subnet for subnet in self.current[1:] if subnet not in used]
+        releasable = self.current if is_scarce and used else self.current[1:]
+        empty = [subnet for subnet in releasable if subnet not in used]
         self._empty = {subnet: self._empty.get(subnet, now) for subnet in empty}
         returned = [s for s, since in self._empty.items() if now - since >= KEEP_EMPTY_S]
         if returned:

@@ -34,4 +34,5 @@ def member_list(services: Services, wants: Sequence[Wants]) -> MemberList | None
         "left": sorted(others & left),
         "unknown": sorted(others - left),
         "relays": own.get("relays", False),
+        "lost_subnets": own.get("lost_subnets", []),
     }

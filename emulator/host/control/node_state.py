@@ -183,8 +183,9 @@ class Session(TypedDict):
     membership: NotRequired[str]
     # Only of a gossip member that is not a node, such as a user's serf agent: its name.
     agent: NotRequired[str]
-    # Only of the entry "self": see ``MemberList.relays``.
+    # Only of the entry "self": see ``MemberList``.
     relays: NotRequired[bool]
+    lost_subnets: NotRequired[list[str]]
 
 
 class MemberList(TypedDict):
@@ -200,6 +201,8 @@ class MemberList(TypedDict):
     unknown: list[str]
     # Whether the node relays packets around broken links while the daemon works.
     relays: NotRequired[bool]
+    # The subnets that the node still claims, although another member keeps them.
+    lost_subnets: NotRequired[list[str]]
 
 
 class Outage(TypedDict):

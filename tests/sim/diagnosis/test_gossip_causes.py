@@ -249,3 +249,25 @@ def test_a_shared_subnet_explains_the_connections_into_it(tmp_path: Path) -> Non
         assert [each.kind for each in await cluster.diagnose()] == ["no-free-subnet"]
 
     run(tmp_path, scenario, network=SMALL_RANGE)
+
+
+def test_a_new_node_lacks_a_subnet_only_until_one_is_empty(tmp_path: Path) -> None:
+    async def scenario(cluster: Cluster) -> None:
+        # Three pods fill the first of the two subnets.
+        *early, late = sleepers(0, 4)
+        await start(cluster, early)
+        await start(cluster, [late])
+        # The new node loses although its name sorts first.
+        await cluster.add_node("added")
+        await asyncio.sleep(MERGED_S)
+        (finding,) = await cluster.diagnose()
+        assert (finding.kind, finding.node, finding.peer) == ("no-free-subnet", "added", "node-0")
+
+        await sh(cluster, "node-0", "kubectl delete pod p0-0 p0-1 p0-2 --grace-period=1")
+        await asyncio.sleep(MERGED_S)
+        await start(cluster, [pod("web", "added")])
+        assert (await cluster.trace("p0-3", "web")).delivered
+        assert await cluster.diagnose() == []
+
+    two_subnets = {"type": "gossip", "podCIDR": "10.244.0.0/29", "subnetLen": 30}
+    run(tmp_path, scenario, network=two_subnets, nodes=1)

@@ -1,9 +1,8 @@
 """Explains the exhaustion of a pod range from which the nodes claim subnets on demand.
 
 With gossip routing, a node claims one subnet when it starts, and more when its pods need them.  It
-releases an additional subnet that has become empty, but never its first.  If no subnet is free, two
-things can go wrong: a full node cannot start more pods, and a new node shares its only subnet with
-another one.
+releases an additional subnet that has become empty.  If no subnet is free, two things can go wrong:
+a full node cannot start more pods, and a new node shares its only subnet with another one.
 """
 
 from __future__ import annotations
@@ -42,6 +41,8 @@ class ExhaustedRange(NamedTuple):
     prefix: Prefix
     # The subnets of each node, in the order of its claims, each with its pods.
     claims: Mapping[str, Mapping[Prefix, Sequence[Object]]]
+    # The claims that each node knows it has lost; earlier releases report none.
+    lost: Mapping[str, Sequence[str]]
 
     @property
     def summary(self) -> str:
@@ -55,8 +56,9 @@ class ExhaustedRange(NamedTuple):
         return f"recreate the cluster with a network.podCIDR larger than /{self.prefix.length}"
 
     def owner(self, subnet: Prefix) -> str:
-        """Return the node that keeps a subnet: of those that claim it, the first by name."""
-        return min(name for name, subnets in self.claims.items() if subnet in subnets)
+        """Return the node that keeps a subnet: the first claimant by name that has not lost it."""
+        claimants = (name for name, subnets in self.claims.items() if subnet in subnets)
+        return min(claimants, key=lambda name: (str(subnet) in self.lost[name], name))
 
     def free_addresses(self, node: str) -> int:
         """Return how many more pods fit on a node, which has one address of each subnet itself."""
@@ -84,9 +86,11 @@ def exhausted_range(evidence: Evidence) -> ExhaustedRange | None:
 
 def _exhausted_range(evidence: Evidence) -> ExhaustedRange | None:
     claims: dict[str, dict[Prefix, list[Object]]] = {}
+    lost: dict[str, list[str]] = {}
     for name, node in evidence.nodes.items():
         if "member_list" in node:
             claims[name] = {Prefix.parse(subnet): [] for subnet in node["subnets"]}
+            lost[name] = node["member_list"].get("lost_subnets", [])
     if not claims:
         return None
     pod_range = Prefix.parse(evidence.pod_cidr)
@@ -98,7 +102,7 @@ def _exhausted_range(evidence: Evidence) -> ExhaustedRange | None:
         for subnet, pods in claims.get(pod["spec"]["nodeName"], {}).items():
             if address in subnet:
                 pods.append(pod)
-    return ExhaustedRange(pod_range, claims)
+    return ExhaustedRange(pod_range, claims, lost)
 
 
 def _claimed_subnets(claims: Mapping[str, Iterable[Prefix]]) -> set[Prefix]:
@@ -168,7 +172,7 @@ def _how_to_free_a_subnet(exhausted: ExhaustedRange) -> str:
     """Return the remedy that empties the least used subnet that a node would release."""
     releasable = []
     for node, subnets in exhausted.claims.items():
-        # A node keeps its first subnet.
+        # New pods would fill the first subnet again.
         for subnet in list(subnets)[1:]:
             releasable.append(_Claim(node, subnet, subnets[subnet]))
     if not releasable:
