@@ -152,7 +152,13 @@ class ApiServer:
 
     async def handle_http(self, http: web.BaseRequest) -> web.StreamResponse:
         """Serve a request of aiohttp's ``web.Server``."""
-        return await self.handle(Request.from_http(http))
+        try:
+            return await self.handle(Request.from_http(http))
+        except ConnectionError:
+            if http.transport is not None and not http.transport.is_closing():
+                raise
+            # aiohttp discards this response, but would log the exception with a traceback.
+            return self.failure(bad_request("the client has disconnected"))
 
     async def handle(self, request: Request, user: UserInfo | None = None) -> web.StreamResponse:
         """Serve one request; ``user`` is given if the caller has already authenticated it."""

@@ -82,9 +82,13 @@ class Request:
             return self._body
         chunks: list[bytes] = []
         size = 0
-        async for chunk in self._http.content.iter_any():
-            size += len(chunk)
-            if size > MAX_BODY_BYTES:
-                raise too_large(MAX_BODY_BYTES)
-            chunks.append(chunk)
+        try:
+            async for chunk in self._http.content.iter_any():
+                size += len(chunk)
+                if size > MAX_BODY_BYTES:
+                    raise too_large(MAX_BODY_BYTES)
+                chunks.append(chunk)
+        except OSError as error:
+            # A connection can also end with a timeout or a TLS error.
+            raise ConnectionResetError(f"the request was interrupted: {error}") from error
         return b"".join(chunks)
