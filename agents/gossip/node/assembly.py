@@ -215,6 +215,9 @@ class GossipNode(NodeNetwork):
 
     def _restart(self) -> None:
         """Rejoin through the members that were alive, as serf does with its snapshot."""
+        # Nodes may have been removed while the daemon was down, and its next run never lists them.
+        for member in self._member.members():
+            self._routes.update(member)
         known = [
             member._replace(incarnation=0, state=MemberState.ALIVE)
             for member in self._member.members()

@@ -17,6 +17,7 @@ from podwire.emulator.net.sim.world import World, simulate
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from podwire import Cluster
     from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
@@ -423,3 +424,16 @@ def test_the_daemon_keeps_probing_after_its_tunnel_device_is_deleted(tmp_path: P
         await world.until(lambda: "failed: node-1" in first.network.faults(), within_s=20)
 
     simulate(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(network="gossip", nodes=2, dns=False, time="virtual")
+async def test_a_restarted_daemon_deletes_the_route_to_a_node_removed_meanwhile(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    async with cluster.crash("node-0/gossip"):
+        await cluster.remove_node("node-1")
+        assert "10.244.1.0/24" in (await cluster.exec("node-0", "ip", "route")).stdout
+    await asyncio.sleep(1)
+    assert "10.244.1.0/24" not in (await cluster.exec("node-0", "ip", "route")).stdout
