@@ -79,7 +79,7 @@ class Registration:
         """Register, apply the cluster file, and assign the tunnels' addresses before any pod's."""
 
         async def attempt() -> None:
-            await self._register()
+            await self._register(is_added=self._config.joins_later and not self._is_reboot)
             if limit := self._settings.max_blocks:
                 await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
             await tunnels.reconcile()
@@ -144,11 +144,11 @@ class Registration:
             else:
                 return
 
-    async def _register(self) -> None:
-        facts, rng = self._facts(self._address()), self._machine.env.rng
+    async def _register(self, *, is_added: bool = False) -> None:
+        facts, rng = self._facts(self._address(), is_added=is_added), self._machine.env.rng
         await start_node(facts, self._resources, self._ipam, rng, self._config.root)
 
-    def _facts(self, address: Address) -> NodeFacts:
+    def _facts(self, address: Address, *, is_added: bool) -> NodeFacts:
         config, settings, families = self._config, self._settings, self._settings.ip_families
         return NodeFacts(
             config.kubernetes_name,
@@ -163,6 +163,8 @@ class Registration:
             pool6=settings.pools[-1] if 6 in families else None,
             as_number=config.machine.asn if settings.as_per_rack else None,
             initial=self._initial_resources,
+            # Autodetection can select an address that all nodes have, such as that of docker0.
+            is_added=is_added and address.ip in (config.ip, config.machine.ip),
         )
 
     def _initial_resources(self) -> Iterator[Resource]:

@@ -48,7 +48,8 @@ class NodeFacts:
     ``pool_cidr`` "" creates no IPv4 pool; ``ipip`` and ``vxlan`` are that pool's modes.  It and
     ``pool6`` are created if the cluster has no pool of their family.
     ``as_number`` applies to a new Node.  ``initial`` are further resources of a new
-    cluster; users may change or delete them later.
+    cluster; users may change or delete them later.  With ``is_added``, the cluster has just
+    assigned the addresses to this node, so another Kubernetes node with them must be a removed one.
     """
 
     name: str
@@ -63,6 +64,7 @@ class NodeFacts:
     initial: Callable[[], Iterable[Resource]] = tuple
     ipv6: str = ""
     pool6: FirstPool | None = None
+    is_added: bool = False
 
     def pools(self) -> Iterator[FirstPool]:
         """Yield the first pool of each family."""
@@ -100,6 +102,9 @@ async def start_node(
     for resource in missing:
         with contextlib.suppress(AlreadyExistsError):
             await resources.create(resource)
+    for other in nodes.values():
+        if name_of(other) != facts.name:
+            await _resolve_conflict(facts, resources, other)
     node = await _ensure_node(facts, resources, nodes)
     await ipam.mark_host(facts.name)
     path = root_dir / NODENAME_FILE
@@ -131,18 +136,31 @@ def default_pool(pool: FirstPool) -> Resource:
     return new_resource("IPPool", DEFAULT_POOL.format(pool.cidr.version), spec)
 
 
+async def _resolve_conflict(facts: NodeFacts, resources: ResourceClient, other: Resource) -> None:
+    """Take this node's addresses from a removed node; UsageError if any other Node has one."""
+    bgp = spec_of(other).get("bgp") or {}
+    own = {name: each.partition("/")[0] for name, each in facts.addresses.items()}
+    shared = [name for name in own if bgp.get(name, "").partition("/")[0] == own[name]]
+    if not shared:
+        return
+    from podwire.agents.calico.kubecontrollers.core.mirroring import kubernetes_node
+
+    if not (facts.is_added and kubernetes_node(other)):
+        address = own[shared[0]]
+        raise UsageError(
+            f"Calico node '{name_of(other)}' is already using the IPv{version_of(address)} address "
+            f"{address}."
+        )
+    # Deletion is left to kube-controllers, because a new node of that name may be starting too.
+    spec = {name: value for name, value in spec_of(other).items() if name != "bgp"}
+    if kept := {name: value for name, value in bgp.items() if name not in shared}:
+        spec["bgp"] = kept
+    await resources.update({**other, "spec": spec})
+
+
 async def _ensure_node(
     facts: NodeFacts, resources: ResourceClient, nodes: Mapping[str, Resource]
 ) -> Resource:
-    for name, own in facts.addresses.items():
-        address, version = own.partition("/")[0], read_cidr(own).version
-        for other in nodes.values():
-            theirs = (spec_of(other).get("bgp") or {}).get(name, "")
-            if name_of(other) != facts.name and theirs.partition("/")[0] == address:
-                raise UsageError(
-                    f"Calico node '{name_of(other)}' is already using the IPv{version} address "
-                    f"{address}."
-                )
     node = nodes.get(facts.name)
     for _ in range(RETRIES):
         with contextlib.suppress(AlreadyExistsError, UpdateConflictError, DoesNotExistError):

@@ -81,3 +81,19 @@ async def test_a_deleted_node_that_reboots_registers_after_its_kubelet(
     assert "node-1" in await sh(cluster, "node-0", "kubectl get nodes")
     assert "node-1" in await sh(cluster, "node-0", "calicoctl get nodes")
     assert await cluster.diagnose() == []
+
+
+@pytest.mark.podwire(**SETTINGS | {"nodes": 1})
+async def test_an_added_node_takes_its_address_from_a_removed_one(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    # A node leaves this behind if it is removed before its kubelet has registered.
+    leftover = (
+        "{apiVersion: projectcalico.org/v3, kind: Node, metadata: {name: old}, spec: "
+        "{bgp: {ipv4Address: 172.17.4.202/22}, orchRefs: [{nodeName: old, orchestrator: k8s}]}}"
+    )
+    await sh(cluster, "node-0", f"echo '{leftover}' | calicoctl create -f -")
+    await cluster.add_node("new")
+    rows = (await sh(cluster, "node-0", "calicoctl get nodes -o wide")).splitlines()
+    assert [row.split()[0] for row in rows if "172.17.4.202" in row] == ["new"]
+    await asyncio.sleep(10)
+    assert await cluster.diagnose() == []
