@@ -96,10 +96,11 @@ class NodeReachability:
         return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
 
     def _members(self, mesh: Mesh, owners: Set[int]) -> Iterator[UnderlayEntry]:
-        """Omit the nodes that have left: they are unreachable, and own no part of the ring."""
+        """Omit the nodes that have left: they are unreachable, and own no part of any ring."""
         for node in self._nodes:
             name = peer_name(node)
-            if not owners or name in owners or name in mesh.routes.unicast:
+            is_owner = name in owners or name in self._conflicting
+            if not owners or is_owner or name in mesh.routes.unicast:
                 yield node
 
     def _fault_of(self, mesh: Mesh, node: UnderlayEntry) -> str:

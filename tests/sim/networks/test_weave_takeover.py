@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+    from podwire import Cluster
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 POOL = Prefix.parse("10.32.0.0/12")
@@ -165,3 +166,13 @@ def test_an_unlisted_owner_is_taken_over_only_if_it_was_a_node(
         assert await owns_something(one, unlisted) != was_node
 
     simulate(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(network="weave", nodes=1, dns=False, time="virtual")
+async def test_rings_without_a_common_owner_are_diagnosed(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    async with cluster.crash("node-0"):
+        await asyncio.gather(cluster.add_node("node-1"), cluster.add_node("node-2"))
+    await asyncio.sleep(10)
+    assert [each.kind for each in await cluster.diagnose()] == ["ring-conflict"]
