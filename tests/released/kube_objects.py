@@ -83,8 +83,8 @@ def lacks(now: Any, before: Any, where: str = "") -> Iterator[str]:
         for name, part in before.items():
             place = f"{where}.{name}" if where else name
             if name not in now:
-                # As upstream's, the API server omits an empty map of labels when it writes.
-                if (name, part) != ("labels", {}):
+                # As upstream's, the API server omits these empty fields when it writes.
+                if (name, part) not in (("labels", {}), ("finalizers", [])):
                     yield f"{place} is gone"
             else:
                 yield from lacks(now[name], part, place)
