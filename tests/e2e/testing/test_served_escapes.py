@@ -177,6 +177,15 @@ def send_forever(sock: socket.socket) -> None:
         sock.sendall(bytes(1 << 20))
 
 
+def connect_error(sock: socket.socket, address: tuple[str, int]) -> int:
+    """Return the result of connecting, which on a busy host can take longer than the limit."""
+    code = sock.connect_ex(address)
+    if code != errno.EINPROGRESS:
+        return code
+    assert select.select([], [sock], [], 60)[1]
+    return sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+
+
 def use_timeouts() -> list[object]:
     """Make each blocking call time out, on the host or in a pod."""
     with limited_socket() as listener, limited_socket() as client, limited_socket() as refused:
@@ -184,7 +193,7 @@ def use_timeouts() -> list[object]:
         listener.listen()
         seen: list[object] = [outcome(listener.accept)]
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        client.connect(listener.getsockname())
+        assert connect_error(client, listener.getsockname()) == 0
         seen.append(client.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
         assert select.select([listener], [], [], 60)[0]
         with listener.accept()[0] as accepted:
@@ -197,7 +206,7 @@ def use_timeouts() -> list[object]:
             seen.append(outcome(lambda: send_forever(client)))
         with socket.socket() as unused:
             unused.bind(("127.0.0.1", 0))
-            seen.append(refused.connect_ex(unused.getsockname()))
+            seen.append(connect_error(refused, unused.getsockname()))
     return seen
 
 
