@@ -33,6 +33,8 @@ SHORT_OUTAGE_S: Final = 3.0
 LONG_OUTAGE_S: Final = 30.0
 # Pod packets that stay without responses for longer than this are not explained by a single cut.
 LASTING_IMBALANCE_S: Final = 5.0
+# A link is idle after this long without pod packets; many programs send one each second.
+IDLE_S: Final = 1.25
 # The links that a node watches at a time.
 MAX_WATCHES: Final = 4
 # How often the histories are reviewed, while there are any.
@@ -188,12 +190,14 @@ class FlapDamper:
         return self._review_at
 
     def handle_timer(self, now: float) -> None:
-        """Forget the histories that have expired, and start the watches that are due."""
+        """Forget the histories that have expired, and start and end watches."""
         if now < self._review_at:
             return
         for address, history in list(self._histories.items()):
             if self._has_expired(address, history, now):
                 self._drop_history(address)
+            elif self._is_idle(address, history, now):
+                self._end_watch(address)
             elif len(self._watches) < MAX_WATCHES and self._is_watch_due(address, history, now):
                 watch = self._watches[address] = OutageWatch(Route(address), self._policy, now)
                 self._pinger.add(watch, self._observe)
@@ -211,11 +215,17 @@ class FlapDamper:
 
     # -- watches -----------------------------------------------------------------------------------
 
+    def _is_idle(self, address: int, history: _History, now: float) -> bool:
+        """True if pods do not need a link.  After a failure, they may only be avoiding it."""
+        used_at = self._used_at.get(address, -math.inf)
+        if history.has_had_outage or not self._graph.is_clean(self._graph.own, address):
+            return used_at <= history.began_at - PROBATION_S
+        return now - used_at > IDLE_S
+
     def _is_watch_due(self, address: int, history: _History, now: float) -> bool:
         return (
             history.needs_watch
             and now >= history.probation_at
-            and self._used_at.get(address, -math.inf) > history.began_at - PROBATION_S
             and address not in self._watches
             and address not in self._links.down
             and (history.is_flapping or address not in self._links.lossy)

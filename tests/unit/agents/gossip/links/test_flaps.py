@@ -20,19 +20,24 @@ def advertised_outage(near: Neighborhood, seconds: float = 5.0) -> None:
     assert not near.links.down
 
 
+def busy(near: Neighborhood, seconds: int) -> None:
+    for _ in range(seconds):
+        near.flaps.neighbor_is_busy(2, near.now)
+        near.run(1)
+
+
 def short_outage(near: Neighborhood) -> None:
     near.silent.add(2)
     near.run(0.15)
     near.silent.clear()
-    near.run(2)
+    busy(near, 2)
 
 
 def watched() -> Neighborhood:
     """Return a neighborhood in which node 2 carries traffic, and has missed a probe."""
     near = Neighborhood()
-    near.flaps.neighbor_is_busy(2, near.now)
     near.links.measure(2, near.now)
-    near.run(2)
+    busy(near, 2)
     return near
 
 
@@ -92,7 +97,7 @@ def test_random_loss_and_sudden_latency_are_no_outages() -> None:
     lossy.lossy.add(2)
     slow.delays[2] = 2.0
     for near in (lossy, slow):
-        near.run(10)
+        busy(near, 10)
         assert not near.flaps.flapping_links()
 
 
@@ -109,6 +114,27 @@ def test_one_way_traffic_costs_one_watch() -> None:
     assert not near.pinged()
     unbalanced(near, 60)
     assert 100 < len(near.pinged()) < 160
+
+
+def test_a_link_without_an_outage_is_watched_only_while_pods_use_it() -> None:
+    one_way = Neighborhood()
+    unbalanced(one_way, 8)
+    for near in (one_way, watched()):
+        near.run(1)
+        assert near.pinged()
+        near.run(4)
+        assert not near.pinged()
+        busy(near, 1)
+        assert near.pinged()
+
+
+def test_a_flapping_link_is_watched_although_pods_avoid_it() -> None:
+    near = watched()
+    short_outage(near)
+    near.run(HOLD_DOWN_S)
+    near.pinged()
+    near.run(1)
+    assert near.pinged()
 
 
 def test_unbalanced_traffic_does_not_count_as_a_first_failure() -> None:
