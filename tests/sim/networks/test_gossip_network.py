@@ -428,7 +428,7 @@ def test_the_daemon_keeps_probing_after_its_tunnel_device_is_deleted(tmp_path: P
 
 @pytest.mark.slow
 @pytest.mark.podwire(network="gossip", nodes=2, dns=False, time="virtual")
-async def test_a_restarted_daemon_deletes_the_route_to_a_node_removed_meanwhile(
+async def test_a_restarted_daemon_deletes_the_route_to_a_node_removed_in_its_absence(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
