@@ -105,7 +105,7 @@ def _cached_archive(pyodide: Path, files: dict[str, bytes], report: Callable[[st
         for name, data in sorted(stdlib.items()):
             stored.writestr(zipfile.ZipInfo(name), data)
     files |= {_STDLIB: buffer.getvalue(), _WASM: (pyodide / _WASM).read_bytes()}
-    archive = gzip.compress(_pack(files), compresslevel=6, mtime=0)
+    archive = gzip.compress(_pack(files), compresslevel=7, mtime=0)
     if is_compiled:
         checked_file.write(cache, key.digest() + archive)
     return archive
