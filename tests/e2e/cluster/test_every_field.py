@@ -394,7 +394,8 @@ async def calico_interface(cluster: Cluster) -> None:
 
 
 @check("flannel", "network.networkPolicies")
-async def flannel_policies(cluster: Cluster) -> None:
+@check("gossip", "network.networkPolicies")
+async def optional_policies(cluster: Cluster) -> None:
     spec = {"podSelector": {"matchLabels": {"app": "probe"}}, "policyTypes": ["Ingress"]}
     await cluster.apply(manifest("NetworkPolicy", "deny", "networking.k8s.io/v1", spec=spec))
     address = await pod_ip(cluster, "probe")

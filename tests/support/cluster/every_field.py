@@ -27,7 +27,13 @@ NETWORKS: dict[str, File] = {
         "birdDialect": 2,
         "ipAutodetectionMethod": "interface=eth0",
     },
-    "gossip": {"subnetLen": 26, "encryption": True, "serf": False, "profile": "wan"},
+    "gossip": {
+        "subnetLen": 26,
+        "encryption": True,
+        "serf": False,
+        "profile": "wan",
+        "networkPolicies": True,
+    },
     "weave": {"password": "open sesame", "mtu": 1300, "joining": "inOrder", "seed": 5},
 }
 
