@@ -58,8 +58,6 @@ class _Probe:
     # None once the indirect pings have been requested.
     relay_at: float | None
     helpers: list[MemberRecord] = field(default_factory=list)
-    # The helpers whose links were healthy when they were asked.
-    healthy_helpers: int = 0
     nacks: int = 0
 
 
@@ -229,7 +227,6 @@ class Prober:
             links.probe_missed(member, now)
             return
         probe.helpers = self._selection.helpers(member)
-        probe.healthy_helpers = sum(map(links.is_healthy, probe.helpers))
         wants_nack = self._settings.local_health
         request = IndirectPing(
             seq, member.ip, member.port, member.name, wants_nack, own.ip, own.port, own.name
@@ -264,8 +261,10 @@ class Prober:
         probe = self._probes.pop(seq)
         member, links = probe.member, self._selection.links
         if probe.is_periodic:
-            # A broken link explains a missing nack, but the sweep that this probe caused does not.
-            expected = probe.healthy_helpers if probe.helpers else links.is_healthy(member)
+            # A broken link explains a missing nack, unless everything has just become silent.
+            asked = probe.helpers or [member]
+            is_isolated = not probe.nacks and links.is_isolated(now)
+            expected = len(asked) if is_isolated else sum(map(links.is_healthy, asked))
             self._health.worsen(max(0, expected - probe.nacks))
             self._next_at = now
         if member.name in self._table.claims:

@@ -40,6 +40,10 @@ class LinkKnowledge:
         """True if many links have just become silent, so that indirect pings prove nothing."""
         return False
 
+    def is_isolated(self, now: float) -> bool:
+        """True if all links have just become silent, which points to a problem of this member."""
+        return False
+
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         """True unless the link between two other members is reported as down."""
         return True

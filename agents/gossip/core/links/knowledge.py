@@ -70,6 +70,9 @@ class RoutingKnowledge(LinkKnowledge):
     def is_rerouting(self, now: float) -> bool:
         return self._links.is_rerouting(now)
 
+    def is_isolated(self, now: float) -> bool:
+        return self._links.is_isolated(now)
+
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         nodes = self._graph.nodes
         are_nodes = helper.ip in nodes and target.ip in nodes

@@ -121,10 +121,17 @@ class LinkMonitor:
 
     def is_rerouting(self, now: float) -> bool:
         """True if more links have just become silent than deaths explain, and paths lag behind."""
+        return MAX_WITHHELD < self._count_freshly_silent(now) < len(self._graph.nodes) - 1
+
+    def is_isolated(self, now: float) -> bool:
+        """True if all links have just become silent, so that there is no path to wait for."""
+        return 0 < len(self._graph.nodes) - 1 <= self._count_freshly_silent(now)
+
+    def _count_freshly_silent(self, now: float) -> int:
         graph = self._graph
         unrouted = (self.down & graph.nodes.keys()) - graph.next_hops.keys() - graph.cut_off
         fresh = sum(self._is_freshly_silent(self._links[address], now) for address in unrouted)
-        return fresh + len(self._sweep_open) > MAX_WITHHELD
+        return fresh + len(self._sweep_open)
 
     def _is_freshly_silent(self, link: Link, now: float) -> bool:
         fresh_since = now - FRESH_TIMEOUTS * self._policy.timeout_s
