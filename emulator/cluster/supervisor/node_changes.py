@@ -79,8 +79,8 @@ class NodeChanges(ABC):
         # The certificate was issued for the nodes that the cluster started with.
         self._certified = frozenset(kubelet_hosts(owner.plan))
         self.handlers: dict[str, Handler] = {
-            SupervisorMethod.ADD_NODE: self._add_node,
-            SupervisorMethod.REMOVE_NODE: self._remove_node,
+            SupervisorMethod.ADD_NODE: self.handle_addition,
+            SupervisorMethod.REMOVE_NODE: self.handle_removal,
         }
 
     @abstractmethod
@@ -99,6 +99,10 @@ class NodeChanges(ABC):
     def _drop(self, name: str) -> None:
         """Forget the stopped node that was just removed from the plan, and its fault."""
 
+    def _check_up(self) -> None:
+        """Raise UsageError if the cluster can receive calls before it has started, and has not."""
+        return
+
     async def _delete_files(self, root: Path, volumes: list[str]) -> None:
         delete_files(root, volumes)
 
@@ -106,12 +110,13 @@ class NodeChanges(ABC):
         """Return the machines that run although the plan does not have them."""
         return []
 
-    async def _add_node(self, call: Call) -> str:
+    async def handle_addition(self, call: Call) -> str:
         """Start one more node; returns its name when it is ready.  Empty parameters are chosen.
 
         While a server that it needs is at fault, it is only started.  ``following`` names the nodes
         that the caller will add next: if one of them would be rejected, this one is not added.
         """
+        self._check_up()
         owner = self._owner
         if call.param("machine", str, None) is not None:
             raise UsageError("--machine: this cluster was started without --listen")
@@ -156,7 +161,7 @@ class NodeChanges(ABC):
                         f"ip: {format_ip(other.ip)} is the address of the {other.name}"
                     )
 
-    async def _remove_node(self, call: Call) -> str | None:
+    async def handle_removal(self, call: Call) -> str | None:
         """Stop and remove a node, even if the caller does not wait; return a warning or None."""
         name = call.param("node", str)
         volumes = [str(path) for path in call.param("volumes", list, [])]
@@ -197,15 +202,11 @@ class ProcessChanges(NodeChanges):
     def __init__(self, supervisor: Supervisor, log: logging.Logger) -> None:
         super().__init__(supervisor, log)
         self._supervisor = supervisor
-        self.handlers[SupervisorMethod.LAPTOP] = self._start_laptop
+        self.handlers.update({SupervisorMethod.LAPTOP: self._start_laptop})
 
     def _check_up(self) -> None:
         if not self._supervisor.was_up:
             raise UsageError(f"cluster {self._supervisor.plan.spec.name!r} is still starting")
-
-    async def _add_node(self, call: Call) -> str:
-        self._check_up()
-        return await super()._add_node(call)
 
     def _start(self, name: str) -> None:
         state = self._supervisor.components[name] = ComponentState(name)

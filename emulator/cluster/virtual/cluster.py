@@ -60,7 +60,6 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.node_changes import HostChanges
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.events import Event
     from podwire.emulator.net.sim.world import World
@@ -106,7 +105,7 @@ class VirtualCluster:
             world.fabric, self.components, functools.partial(until_ready, world)
         )
         self._supervisor = VirtualSupervisor(
-            site, lambda: self.plan, self.components, self.failed.active, self._change_nodes
+            site, lambda: self.plan, self.components, self.failed.active, self._node_changes
         )
         self.failed.on_change = self._supervisor.topology.update
 
@@ -191,11 +190,11 @@ class VirtualCluster:
         """Return a client that can follow the topology, and add and remove nodes."""
         return SupervisorClient(self._supervisor.address, self.control)
 
-    async def _change_nodes(self, call: Call) -> Any:
+    def _node_changes(self) -> HostChanges:
         from podwire.emulator.cluster.virtual.node_changes import HostChanges
 
         self._changes = self._changes or HostChanges(self, self._site)
-        return await self._changes.serve(call)
+        return self._changes
 
     def node_sockets(self) -> list[Path]:
         """Return the control addresses of the machines that are ready."""

@@ -6,7 +6,6 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.components.nodes import node_configs, nodes_of
 from podwire.emulator.cluster.supervisor.node_changes import STOP_GRACE_S, NodeChanges
@@ -18,7 +17,6 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.cluster.virtual.hosts import SharedInfrastructure
-    from podwire.emulator.host.sockets.control import Call
 
 POLL_S: Final = 0.05
 # The time that a process takes to exit, in which its last packets arrive.
@@ -33,12 +31,6 @@ class HostChanges(NodeChanges):
         super().__init__(cluster, env.log, site.control, env.rng)
         self._cluster = cluster
         self._site = site
-
-    async def serve(self, call: Call) -> str | None:
-        """Serve a call that adds or removes a node."""
-        if call.method == SupervisorMethod.ADD_NODE:
-            return await self._add_node(call)
-        return await self._remove_node(call)
 
     async def close(self) -> None:
         """Abandon the removals that are in progress."""

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.node_changes import NodeChanges
     from podwire.emulator.cluster.virtual.hosts import Component, SharedInfrastructure
     from podwire.emulator.host.sockets.control import Call, Handler
     from podwire.emulator.net.faults import Fault, ProcessFault
@@ -30,19 +31,20 @@ class VirtualSupervisor:
         plan: Callable[[], ClusterPlan],
         components: Mapping[str, Component],
         failed: Mapping[str, ProcessFault],
-        change_nodes: Handler,
+        node_changes: Callable[[], NodeChanges],
     ) -> None:
         self.address = str(plan().socket("supervisor"))
         self.topology = LiveTopology(self._observe, FaultTimes(self._active, site.world.clock.time))
         self._site, self._plan = site, plan
+        self._node_changes = node_changes
         self._components, self._failed = components, failed
         self._faults = FaultState()
         handlers: dict[str, Handler] = {
             SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
             SupervisorMethod.SET_FLOATING: self.topology.set_floating,
             SupervisorMethod.SET_FAULTS: self._set_faults,
-            SupervisorMethod.ADD_NODE: change_nodes,
-            SupervisorMethod.REMOVE_NODE: change_nodes,
+            SupervisorMethod.ADD_NODE: self._add_node,
+            SupervisorMethod.REMOVE_NODE: self._remove_node,
         }
         self._server = ControlServer(handlers, site.world.env("supervisor").log)
         site.on_change = self.topology.update
@@ -54,6 +56,12 @@ class VirtualSupervisor:
     async def close(self) -> None:
         """End the readers' streams."""
         await self._server.close()
+
+    async def _add_node(self, call: Call) -> str:
+        return await self._node_changes().handle_addition(call)
+
+    async def _remove_node(self, call: Call) -> str | None:
+        return await self._node_changes().handle_removal(call)
 
     async def _set_faults(self, call: Call) -> list[Any]:
         self._faults.observe(call.param("message", dict))
