@@ -146,7 +146,10 @@ class FlapDamper:
         if outage_s > LONG_OUTAGE_S:
             self._drop_history(address)
         graph = self._graph
-        if graph.own not in graph.nodes or address not in graph.report(graph.own).down:
+        if address in self.flapping_links():
+            # An avoided link is seldom probed, so its outages may never be advertised.
+            self._hold_down(address, now)
+        elif graph.own not in graph.nodes or address not in graph.report(graph.own).down:
             # The outage has ended before it was known whether the link or the peer had failed.
             if outage_s < SHORT_OUTAGE_S:
                 self.link_faltered(address, now)

@@ -153,3 +153,23 @@ def test_only_a_few_links_are_watched_at_a_time() -> None:
         near.flaps.link_faltered(neighbor, near.now)
     near.run(2)
     assert len(set(near.pinged())) == MAX_WATCHES
+
+
+def test_an_unadvertised_outage_keeps_a_link_flapping() -> None:
+    near = Neighborhood()
+    advertised_outage(near)
+    advertised_outage(near)
+    near.run(HOLD_DOWN_S)
+    near.cut(2)
+    near.run(5)
+    near.silent.clear()
+    near.run(PROBATION_S)
+    assert near.flaps.flapping_links() == {2}
+
+
+def test_a_forgotten_link_has_no_history() -> None:
+    near = Neighborhood()
+    advertised_outage(near)
+    advertised_outage(near)
+    near.flaps.forget(2)
+    assert not near.flaps.flapping_links()
