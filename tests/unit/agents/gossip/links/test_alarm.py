@@ -66,3 +66,16 @@ def test_a_sweep_that_finds_loss_retries_at_the_full_rate() -> None:
     near.silent.remove(2)
     near.run(0.54)
     assert [at for at, route in near.pings if route.target == 3] == [0, 0.2, 0.3, 0.4, 0.5, 0.6]
+
+
+@pytest.mark.parametrize(
+    ("silent", "is_rerouting", "is_isolated"),
+    [(3, False, False), (4, True, False), (5, False, True)],
+)
+def test_a_node_without_any_link_waits_for_no_paths(silent, is_rerouting, is_isolated) -> None:
+    near = Neighborhood(6)
+    near.silent.update(range(2, 2 + silent))
+    near.links.sweep(0.0)
+    near.run(0.3)
+    assert near.links.is_rerouting(near.now) is is_rerouting
+    assert near.links.is_isolated(near.now) is is_isolated
