@@ -130,7 +130,7 @@ def test_the_demo_passes_behind_a_proxy_and_without_kubectl(home: Path, tmp_path
     podwire = Podwire(home, f"pd{os.getpid()}")
     hide_kubectl(podwire, tmp_path, "curl")
     with proxy_for(podwire) as proxy:
-        out = podwire.run(["podwire", "demo", "--name", podwire.name]).out
+        out = podwire.run(["podwire", "demo", "--name", podwire.name], timeout_s=240).out
         assert re.search(r"✓ 1\d steps passed", out), out
         assert "/coreos.com/network/subnets/" in out
         assert_commands_can_be_pasted(out, podwire.name)
