@@ -283,7 +283,7 @@ async def test_a_refutation_before_the_first_report_is_listed_and_counted(
 async def test_repeated_suspicions_stay_in_the_log(page: Page) -> None:
     async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
         for _ in range(3):
-            async with cluster.hang("node-3"):
+            async with cluster.hang("node-3/gossip"):
                 await replay.until(lambda: replay.belief("node-0", "node-3") == "suspect")
             await replay.until(lambda: replay.belief("node-0", "node-3") == "alive")
             await asyncio.sleep(2)
