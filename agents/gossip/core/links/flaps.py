@@ -219,9 +219,9 @@ class FlapDamper:
     # -- watches -----------------------------------------------------------------------------------
 
     def _is_idle(self, address: int, history: _History, now: float) -> bool:
-        """True if pods do not need a link.  After a failure, they may only be avoiding it."""
+        """True if pods do not need a link.  If it is not clean, they may only be avoiding it."""
         used_at = self._used_at.get(address, -math.inf)
-        if history.has_had_outage or not self._graph.is_clean(self._graph.own, address):
+        if history.is_flapping or not self._graph.is_clean(self._graph.own, address):
             return used_at <= history.began_at - PROBATION_S
         return now - used_at > IDLE_S
 
