@@ -338,7 +338,8 @@ def test_a_program_exits_with_its_status_and_message_and_is_restarted(cluster: U
         return found
 
     end = "echo farewell > /dev/termination-log; kill 1"
-    cluster.kubectl("exec", "polite", "--", "sh", "-c", end)
+    # The container's exit can kill this shell before it exits by itself.
+    assert cluster.kubectl("exec", "polite", "--", "sh", "-c", end, check=False).code in (0, 137)
     wait_for("a restart", lambda: state()["restartCount"] == 1 and "running" in state()["state"])
     ended = state()["lastState"]["terminated"]
     assert (ended["exitCode"], ended["message"]) == (7, "farewell\n")
