@@ -128,6 +128,6 @@ def test_the_arguments_of_the_marker_are_checked() -> None:
 
 def test_a_failed_start_names_the_original_exception() -> None:
     error = ExceptionGroup("outer", [ExceptionGroup("inner", [RuntimeError("my bug")])])
-    node: Any = SimpleNamespace(name="node-0", is_ready=False, error=error)
+    node: Any = SimpleNamespace(name="node-0", is_ready=False, is_leaving=False, error=error)
     with pytest.raises(PodwireError, match=r"^node-0 failed to start: RuntimeError: my bug$"):
         simulate(lambda world: until_ready(world, [node]))
