@@ -8,7 +8,8 @@ never run; each container is replaced with a stand-in that listens on its ports.
 
 * ``workloads`` finds the workloads, and ``dns`` finds or adds cluster DNS, with its ``corefile``.
 * ``nodes`` chooses the nodes, and ``address_plan`` the address ranges, with the arithmetic of
-  ``addresses``.  ``cluster_file`` writes both into a cluster file.
+  ``addresses``.  ``cluster_file`` writes both into a cluster file, and ``layout`` joins these
+  first steps.
 * ``stand_ins`` replaces the containers, ``controllers`` builds the objects that keep the pods
   running, and ``workload_objects`` joins both.  ``objects`` copies everything else.
 * ``readiness``, ``target_ports``, ``endpoints``, ``ingresses`` and ``balancers`` keep the faults of
