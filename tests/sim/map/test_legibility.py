@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.snapshot import FULL_SIZE
+from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
 from podwire.emulator.net.topology import Address
 from tests.support.map_geometry import problems, shapes_of
 from tests.support.map_scenarios import NETWORKS, VIEW, Scenario, scenarios
@@ -106,13 +106,14 @@ def test_an_address_that_does_not_fit_beside_its_pod_s_name_gets_a_second_line()
     assert sum(each.startswith("192.168.") for each in of_pods) == 3
 
 
-def test_a_lesson_shows_whole_blocks_and_the_bgp_daemon() -> None:
+@pytest.mark.parametrize("pane", [LESSON_PANES[0], Size(664, 395)])
+def test_a_lesson_shows_whole_blocks_and_the_bgp_daemon(pane: Size) -> None:
     seen = Observation("podwire", states_of("calico-3")["calm"].snapshot)
-    scene = frame_of(seen, replace(VIEW, size=LESSON_PANES[0]))["scene"]
+    scene = frame_of(seen, replace(VIEW, size=pane))["scene"]
     shown = [each.name for each in shapes_of(scene).texts]
     assert sum(each.startswith("pods 192.168.") and each.endswith("/26") for each in shown) == 3
     assert shown.count("bird") == shown.count("tunl0") == 3
-    assert problems(scene, area=LESSON_PANES[0]) == []
+    assert problems(scene, area=pane) == []
 
 
 def test_a_long_probe_has_few_numbers_and_always_the_current_one() -> None:

@@ -205,7 +205,7 @@ class _Pen:
         """Return a line from a pod to a box; it leaves by the left side, as the pod's veth does."""
         layout = self._layout
         start = layout.boxes[pod]
-        if layout.parts:
+        if layout.shows_veths:
             gutter_x = start.x - (_GUTTER + shift * 0.8)
         else:
             gutter_x = start.x - (_NARROW_GUTTER - shift / 3)

@@ -289,7 +289,7 @@ def _unnamed_pods(pods: Sequence[Pod], layout: Layout, box: Box) -> Iterator[Ele
     named_count = len(pods) - len(unnamed)
     label = f"+{len(unnamed)} more" if named_count else counted(len(unnamed), "pod")
     # The glyph lines up with those of the named pods, which are indented above a bridge.
-    x = box.x + (38 if layout.parts else 22)
+    x = box.x + (38 if layout.shows_veths else 22)
     y = box.y + layout.header_height + named_count * POD_PITCH + 10
     tones = [pod.state.tone for pod in unnamed]
     yield glyph(max(tones, key=TONES.index), x, y)

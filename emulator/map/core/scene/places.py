@@ -203,6 +203,11 @@ class Layout:
         return _HEADER_HEIGHT + further_lines * LINE_HEIGHT
 
     @property
+    def shows_veths(self) -> bool:
+        """Whether pods are indented for the lines that lead to their bridge."""
+        return any("bridge" in parts for parts in self.parts.values())
+
+    @property
     def least_full_card_height(self) -> float:
         """The height of a card that has its header and names one pod."""
         return self.header_height + POD_PITCH + 2

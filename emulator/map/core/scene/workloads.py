@@ -59,10 +59,11 @@ _PART_PADDING: Final = 2
 _PART_HEIGHT: Final = 24
 _BRIDGE_HEIGHT: Final = 22
 # The distances from the lower edge of a card up to the tops of the parts and of the bridge, and to
-# the end of the pods on a card with and without parts.
+# the end of the pods on a card with a bridge, with only the other parts, and with none.
 _PARTS_TOP: Final = 32
 _BRIDGE_TOP: Final = 68
-_PODS_END_ABOVE_PARTS: Final = 72
+_PODS_END_ABOVE_BRIDGE: Final = 72
+_PODS_END_ABOVE_PARTS: Final = 36
 _PODS_END: Final = 2
 # Above a bridge, the pods leave room on their left for their veths.
 _INDENT_FOR_VETHS: Final = 26
@@ -92,9 +93,12 @@ def place_workloads(
     layout: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
 ) -> None:
     """Place the parts of the ``hosts``, the pods and the Services, and record the free space."""
+    # On a low card, a network without bridges can omit the part that says that pods are routed.
+    has_bridges = layout.is_detailed and any(map(_bridge_name, snapshot.evidence.nodes.values()))
+    parts_height = _PODS_END_ABOVE_BRIDGE if has_bridges else _PODS_END_ABOVE_PARTS
     if layout.is_detailed:
-        _add_subnet_line(layout, snapshot.evidence, hosts)
-    if layout.is_detailed and _has_room_for_parts(layout):
+        _add_subnet_line(layout, snapshot.evidence, hosts, parts_height)
+    if layout.is_detailed and _room_below_pods(layout) >= parts_height:
         for machine in hosts:
             node = snapshot.evidence.nodes.get(machine.name)
             if node is not None and machine.interfaces:
@@ -106,27 +110,29 @@ def place_workloads(
     _record_space(layout)
 
 
-def _add_subnet_line(layout: Layout, evidence: Evidence, hosts: Sequence[Machine]) -> None:
+def _add_subnet_line(
+    layout: Layout, evidence: Evidence, hosts: Sequence[Machine], parts_height: float
+) -> None:
     """Give subnets their own line if they need one, unless that hides the first pod."""
     row = layout.lanes[0]
     if row.bottom - row.top < layout.least_full_card_height + 2 * LINE_HEIGHT:
         return
-    had_parts = _has_room_for_parts(layout)
+    had_parts = _room_below_pods(layout) >= parts_height
     for host in hosts:
         if needs_subnet_line(host, evidence, layout.boxes[key("machine", host.name)]):
             layout.has_subnet_line = True
     # Shortened IPv4 subnets still differ, so the parts matter more.
-    if had_parts and not _has_room_for_parts(layout) and 6 not in evidence.versions:
+    if had_parts and _room_below_pods(layout) < parts_height and 6 not in evidence.versions:
         layout.has_subnet_line = False
 
 
-def _has_room_for_parts(layout: Layout) -> bool:
-    """Return whether the cards of the only row can show their parts below their first pods."""
+def _room_below_pods(layout: Layout) -> float:
+    """Return the height that the cards of the only row have below their first pods."""
     row = layout.lanes[0]
     most_pods = max(map(len, layout.inventory.pods_on.values()), default=0)
     pitch = POD_PITCH + LINE_HEIGHT if layout.inventory.is_dual_stack else POD_PITCH
     pods_height = max(1, min(_PODS_BEFORE_PARTS, most_pods)) * pitch
-    return row.bottom - row.top >= layout.header_height + pods_height + _PODS_END_ABOVE_PARTS
+    return row.bottom - row.top - layout.header_height - pods_height
 
 
 def _place_parts(layout: Layout, machine: Machine, node: NodeState) -> None:
@@ -157,7 +163,7 @@ def _place_parts(layout: Layout, machine: Machine, node: NodeState) -> None:
             width = x + width - box.x - _CARD_PADDING
             x = box.x + _CARD_PADDING
         parts[role] = Part(name, Box(x=x, y=box.bottom - _PARTS_TOP, w=width, h=_PART_HEIGHT))
-    if machine.kind != "client":
+    if machine.kind != "client" and _room_below_pods(layout) >= _PODS_END_ABOVE_BRIDGE:
         bridge_box = Box(
             x=box.x + _CARD_PADDING,
             y=box.bottom - _BRIDGE_TOP,
@@ -218,8 +224,11 @@ def _place_on_card(layout: Layout, card: str, pods: Sequence[Pod], wanted: Conta
     box = layout.boxes[card]
     if box.w < MEDIUM_CARD_WIDTH:
         return
-    if card in layout.parts:
-        indent, pods_end = _INDENT_FOR_VETHS, _PODS_END_ABOVE_PARTS
+    parts = layout.parts.get(card, {})
+    if "bridge" in parts:
+        indent, pods_end = _INDENT_FOR_VETHS, _PODS_END_ABOVE_BRIDGE
+    elif parts:
+        indent, pods_end = _CARD_PADDING, _PODS_END_ABOVE_PARTS
     else:
         indent, pods_end = _CARD_PADDING, _PODS_END
     height = box.h - layout.header_height - pods_end
