@@ -28,7 +28,7 @@ GETTING_STARTED: Final = "docs/getting-started.md"
 INCIDENTS: Final = "docs/incidents.md"
 REACH: Final = "docs/reach.md"
 # Of these pages, only the section "An example" is run.
-TOPICS: Final = ("flannel", "calico", "weave", "services", "network-policies")
+TOPICS: Final = ("flannel", "calico", "weave", "services", "network-policies", "tutorials")
 # Every other command is run.  Each of these names the test that covers it, or the reason.
 NOT_RUN: Final = {
     "python3 -m venv ~/.venvs/podwire": "tests/e2e/packaging/test_installing.py",
