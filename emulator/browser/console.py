@@ -11,9 +11,9 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.browser.core.input_log import Kind
-from podwire.emulator.browser.core.wrapping import wrap_report
 from podwire.emulator.browser.line_editor import KEY, LineEditor, position_after
 from podwire.emulator.cli.virtual_shell.terminal import ESCAPE_SEQUENCE, Display
+from podwire.emulator.diagnosis.core.output.wrapping import wrap_report
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
 
 if TYPE_CHECKING:

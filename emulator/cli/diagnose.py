@@ -6,6 +6,7 @@ import gc
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cli.reports import print_report
 from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.diagnosis.core.output import report
 from podwire.emulator.diagnosis.core.services.images import with_pulls_merged
@@ -45,5 +46,5 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     if args.output == "json":
         print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:
-        print(report.as_text(with_pulls_merged(findings), evidence))
+        print_report(report.as_text(with_pulls_merged(findings), evidence))
     return 0 if all(each.is_note for each in findings) else 1

@@ -10,6 +10,7 @@ from dataclasses import asdict
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.cli import picture_files
+from podwire.emulator.cli.reports import print_report
 from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.diagnosis.matrix import trace_matrix
 from podwire.emulator.diagnosis.phases.shared import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
@@ -165,6 +166,8 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
         if snapshot is not None:
             trace_files.write(files, traced, snapshot)
     finally:
-        text = traced.text(verbose=args.verbose)
-        print(json.dumps(traced.to_json(), indent=2) if is_json else text)
+        if is_json:
+            print(json.dumps(traced.to_json(), indent=2))
+        else:
+            print_report(traced.text(verbose=args.verbose))
     return 0 if traced.delivered else 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.browser.core.wrapping import wrap_report
+from podwire.emulator.diagnosis.core.output.wrapping import wrap_report
 
 
 @pytest.mark.parametrize(
@@ -21,10 +21,8 @@ def test_a_remedy_s_command_gets_a_separate_line() -> None:
     assert wrapped.split("\n        ") == ["Remedy: Delete the", "rule:", command]
 
 
-def test_a_wide_label_gets_a_short_indent() -> None:
-    assert (
-        wrap_report("  send  node-0/client  TCP SYN", 27) == "  send  node-0/client  TCP\n    SYN"
-    )
+def test_the_text_of_a_wide_label_begins_below_it() -> None:
+    assert wrap_report("  send  node-0/client  TCP SYN", 27) == "  send  node-0/client\n    TCP SYN"
 
 
 @pytest.mark.parametrize(

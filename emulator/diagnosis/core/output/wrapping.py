@@ -33,11 +33,14 @@ def _wrap_line(line: str, columns: int) -> str:
     label = _LABEL.match(line)
     if label is None or len(line) <= columns:
         return line
-    indent = " " * (label.end() if label.end() <= columns // 2 else _SHORT_INDENT)
+    is_wide = label.end() > columns // 2
+    indent = " " * (_SHORT_INDENT if is_wide else label.end())
     wrapper = textwrap.TextWrapper(
         columns, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
     if "Remedy" not in label[0]:
+        if is_wide:
+            return f"{label[0].rstrip()}\n{wrapper.fill(indent + line[label.end() :])}"
         return wrapper.fill(line)
     sentence, command = split_remedy(line[label.end() :])
     if sentence and command:
