@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import os
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -135,7 +134,7 @@ def test_a_certificate_is_reissued_when_it_has_expired(tmp_path: Path) -> None:
 def test_a_control_plane_that_cannot_write_names_the_directory(
     short_home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    name = f"full{os.getpid()}"
+    name = name_with_free_block("full")
     (short_home / name / "pki" / "ca.crt").mkdir(parents=True)
     said = complaint(capsys, ["controlplane", "--cluster", name])
     assert said == f"podwire: {short_home}/{name}: cannot be written (Is a directory)"
