@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.persistentvolume.core import (
     EVENTS,
@@ -21,7 +21,8 @@ from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.meta import join_key, key_of
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import join_key, key_of, uid_of
 from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
@@ -32,6 +33,20 @@ from podwire.emulator.kube.client.resource import (
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.objects import Object
+
+VOLUME_INDEX: Final = "volume"
+CLAIM_INDEX: Final = "claim"
+
+
+def _by_volume(claim: Object) -> tuple[str, ...]:
+    """The name of a claim's volume, or "" if it waits for any."""
+    return (claim["spec"].get("volumeName") or "",)
+
+
+def _by_claim(volume: Object) -> tuple[str, ...]:
+    """The key of the claim that a volume names, if it names one."""
+    named = volume["spec"].get("claimRef")
+    return (join_key(named.get("namespace", ""), named.get("name", "")),) if named else ()
 
 
 class PersistentVolumeLoop:
@@ -49,6 +64,8 @@ class PersistentVolumeLoop:
         self._claim_queue = context.queue(self._reconcile_claim, "claims")
         self._volume_queue = context.queue(self._reconcile_volume, "volumes")
         self._class_queue = context.queue(self._make_class, "class")
+        self._claims.add_index(VOLUME_INDEX, _by_volume)
+        self._volumes.add_index(CLAIM_INDEX, _by_claim)
         self._claims.add_handler(self._on_claim)
         self._volumes.add_handler(adds_to(self._volume_queue, name_of))
         self._volumes.add_handler(self._on_volume)
@@ -70,17 +87,20 @@ class PersistentVolumeLoop:
         assert claim is not None
         if new is not None:
             self._claim_queue.add(key_of(claim))
-        elif volume := claim["spec"].get("volumeName"):
-            self._volume_queue.add(volume)
+        else:
+            # A volume names its claim before the claim names the volume.
+            for volume in self._volumes.lister.by_index(CLAIM_INDEX, key_of(claim)):
+                self._volume_queue.add(name_of(volume))
 
     def _on_volume(self, event: str, old: Object | None, new: Object | None) -> None:
-        """A volume concerns the claim it names, or any that waits for one."""
+        """A volume concerns the claim it names or any that waits, and those that name it."""
         volume = new if new is not None else old
         assert volume is not None
-        if reference := volume["spec"].get("claimRef"):
-            self._claim_queue.add(join_key(reference["namespace"], reference["name"]))
+        if keys := _by_claim(volume):
+            self._claim_queue.add(keys[0])
         else:
-            self._add_waiting()
+            self._add_claims(volume_name="")
+        self._add_claims(volume_name=name_of(volume))
 
     def _on_node(self, event: str, old: Object | None, new: Object | None) -> None:
         """A node that appears or disappears concerns the volumes whose files it has."""
@@ -91,12 +111,11 @@ class PersistentVolumeLoop:
                     self._on_volume(event, volume, volume)
 
     def _on_class(self, event: str, old: Object | None, new: Object | None) -> None:
-        self._add_waiting()
+        self._add_claims(volume_name="")
 
-    def _add_waiting(self) -> None:
-        for claim in self._claims.lister.list():
-            if not claim["spec"].get("volumeName"):
-                self._claim_queue.add(key_of(claim))
+    def _add_claims(self, *, volume_name: str) -> None:
+        for claim in self._claims.lister.by_index(VOLUME_INDEX, volume_name):
+            self._claim_queue.add(key_of(claim))
 
     async def _reconcile_claim(self, key: str) -> float | None:
         claim = self._claims.lister.get_by_key(key)
@@ -125,9 +144,27 @@ class PersistentVolumeLoop:
             return None
         if (plan := plan_stale_reason(volume)) is not None:
             return await self._context.carry_out(plan)
+        return await self._context.carry_out(plan_volume(volume, await self._claim_of(volume)))
+
+    async def _claim_of(self, volume: Object) -> Object | None:
+        """Return the claim with the name that a bound volume refers to.
+
+        The scheduler or a provisioner may know of a claim before this controller's informer does.
+        A volume without its claim can be deleted, so only the API server can say that it is gone.
+        """
         named = volume["spec"].get("claimRef") or {}
-        claim = self._claims.lister.get(named.get("namespace", ""), named.get("name", ""))
-        return await self._context.carry_out(plan_volume(volume, claim))
+        namespace, name, uid = named.get("namespace"), named.get("name"), named.get("uid")
+        if not (namespace and name and uid):
+            return None
+        claim = self._claims.lister.get(namespace, name)
+        if claim is not None and uid_of(claim) == uid:
+            return claim
+        try:
+            return await self._context.client.get(PERSISTENTVOLUMECLAIMS, namespace, name)
+        except ApiError as error:
+            if error.is_not_found:
+                return None
+            raise
 
 
 CONTROLLER = ControllerRecord(
