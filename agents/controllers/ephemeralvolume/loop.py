@@ -25,13 +25,25 @@ class EphemeralVolumeLoop:
         self._claims = context.informer(PERSISTENTVOLUMECLAIMS)
         self._queue = context.queue(self._reconcile)
         self._pods.add_handler(self._on_pod)
+        self._claims.add_handler(self._on_claim)
 
     def _on_pod(self, event: str, old: Object | None, new: Object | None) -> None:
         # They cannot change in a pod.
         if old is None and new is not None:
-            claims = pod_claims(name_of(new), new["spec"])
-            if any(each.is_ephemeral for each in claims):
-                self._queue.add(key_of(new))
+            self._add(new)
+
+    def _on_claim(self, event: str, old: Object | None, new: Object | None) -> None:
+        """A pod may have waited for the claim of an earlier pod with its name to be deleted."""
+        if old is not None and new is None:
+            # The claim is named POD-VOLUME, and both names can contain hyphens.
+            name = name_of(old)
+            while name := name.rpartition("-")[0]:
+                if (pod := self._pods.lister.get(namespace_of(old), name)) is not None:
+                    self._add(pod)
+
+    def _add(self, pod: Object) -> None:
+        if any(each.is_ephemeral for each in pod_claims(name_of(pod), pod["spec"])):
+            self._queue.add(key_of(pod))
 
     async def _reconcile(self, key: str) -> float | None:
         pod = self._pods.lister.get_by_key(key)
