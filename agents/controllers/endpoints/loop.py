@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpoints.core import plan_endpoints
+from podwire.agents.controllers.shared.core.actions import Create
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
@@ -30,6 +31,8 @@ class EndpointsLoop:
         self._queue = context.queue(self._reconcile)
         self._pods = ServicePods(context, self._queue)
         self._pace = Pace(context.clock.monotonic, REST_EACH_S)
+        # What this controller has created and its informer has not shown yet; one for each Service.
+        self._created: dict[str, Object] = {}
         self._endpoints.add_handler(self._on_endpoints)
         context.after_sync.append(self._add_leftovers)
 
@@ -43,6 +46,7 @@ class EndpointsLoop:
         """Revert changes by others; ignore Endpoints without a Service."""
         obj = new if new is not None else old
         assert obj is not None
+        self._created.pop(key_of(obj), None)
         if new is None or self._pods.service(key_of(obj)) is not None:
             self._queue.add(key_of(obj))
 
@@ -52,9 +56,18 @@ class EndpointsLoop:
         service = self._pods.service(key)
         pods = self._pods.of(service)
         current = self._endpoints.lister.get_by_key(key)
+        if service is None:
+            current = current or self._created.get(key)
         with self._pace.resting_after(key, len(pods)):
             plan = plan_endpoints(service, pods, current, self._pods.seen(key))
-            return await self._context.carry_out(self._pods.trigger_times.annotate(service, plan))
+            for action in plan.actions:
+                if isinstance(action, Create):
+                    self._created[key] = action.obj
+            plan = self._pods.trigger_times.annotate(service, plan)
+            again_s = await self._context.carry_out(plan)
+        if service is None:
+            self._created.pop(key, None)
+        return again_s
 
 
 CONTROLLER = ControllerRecord(
