@@ -13,6 +13,7 @@ from podwire.agents.controllers.loadbalancer.core import (
     plan_counters,
 )
 from podwire.agents.controllers.shared.balancer import BalancerConfig
+from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import namespace_of
@@ -48,6 +49,9 @@ class LoadBalancerLoop:
         # The problem that an event has reported, by Service.
         self._failed: dict[str, str] = {}
         self._config = BalancerConfig(context, self._config_changed)
+        if (pools := self._config.informers.get(POOLS)) is not None:
+            # A count may have been compared with a status that was already outdated.
+            pools.add_handler(adds_to(self._counting, lambda _: "all"))
         self._services.add_handler(self._service_changed)
         self._namespaces.add_handler(self._namespace_changed)
 
