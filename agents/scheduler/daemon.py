@@ -106,6 +106,7 @@ class Scheduler:
         self._informers.informer(PODS).add_handler(self._on_pod)
         self._informers.informer(PERSISTENTVOLUMECLAIMS).add_handler(self._on_claim)
         self._informers.informer(PERSISTENTVOLUMES).add_handler(self._on_volume)
+        self._informers.informer(STORAGECLASSES).add_handler(self._on_class)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._informers.run(), name="scheduler.informers")
             group.create_task(self._recorder.run(), name="scheduler.events")
@@ -197,6 +198,10 @@ class Scheduler:
     def _on_volume(self, event: str, old: Object | None, new: Object | None) -> None:
         self._volumes.recheck()
         if old is None or (new is not None and not new["spec"].get("claimRef")):
+            self._move_all()
+
+    def _on_class(self, event: str, old: Object | None, new: Object | None) -> None:
+        if old is None:
             self._move_all()
 
     def _responsible_for(self, pod: Object) -> bool:
