@@ -1,4 +1,4 @@
-"""Controllers do not repeat an action that their informers do not show yet."""
+"""Controllers neither repeat nor omit an action if their informers show a change late."""
 
 from __future__ import annotations
 
@@ -11,7 +11,18 @@ from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import RestClient
-from podwire.emulator.kube.client.resource import EVENTS, JOBS, NODES, PODS
+from podwire.emulator.kube.client.resource import (
+    ENDPOINTS,
+    EVENTS,
+    JOBS,
+    NODES,
+    PERSISTENTVOLUMECLAIMS,
+    PERSISTENTVOLUMES,
+    PODS,
+    SERVICES,
+    Resource,
+)
+from podwire.emulator.kube.client.volume_matching import claim_ref
 from tests.support.apiserver.kube_fakes import FakeApi
 from tests.support.waiting import until
 
@@ -43,6 +54,17 @@ async def running(controller: str, api: FakeApi) -> AsyncIterator[RestClient]:
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
+
+
+async def hold_watch(api: FakeApi, resource: Resource) -> None:
+    """Wait until the controller watches a kind, and then hide its further changes."""
+
+    def is_watched() -> bool:
+        paths = [path for _, path in api.requests]
+        return any(f"/{resource.plural}?" in path and "watch=true" in path for path in paths)
+
+    await until(is_watched, f"a watch of {resource.plural}")
+    api.hold_watches(resource)
 
 
 def told(api: FakeApi, reason: str, about: str) -> int:
@@ -95,15 +117,83 @@ async def test_a_pod_is_evicted_once() -> None:
             spec = {"nodeName": "n", "tolerations": tolerations}
             api.put(PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": spec})
         async with running("tainteviction", api) as client:
-
-            def watched() -> bool:
-                return any("/pods?" in path and "watch=true" in path for _, path in api.requests)
-
-            await until(watched, "a watch of pods")
-            api.hold_watches(PODS)
+            await hold_watch(api, PODS)
             taints: list[Object] = []
             for key, evicted in (("a", "first"), ("b", "second")):
                 taints.append({"key": key, "effect": "NoExecute"})
                 await client.patch(NODES, "", "n", {"spec": {"taints": taints}})
                 await until(lambda pod=evicted: told(api, "TaintManagerEviction", pod), evicted)
             assert told(api, "TaintManagerEviction", "first") == 1
+
+
+def namespaced(name: str, **spec: Any) -> Object:
+    return {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+
+
+def volume(name: str, **spec: Any) -> Object:
+    return {"metadata": {"name": name}, "spec": spec}
+
+
+def phases(api: FakeApi, resource: Resource) -> list[str | None]:
+    return [each.get("status", {}).get("phase") for each in api.objects(resource)]
+
+
+async def test_a_claim_is_bound_when_the_volume_that_it_names_appears() -> None:
+    async with FakeApi() as api, running("persistentvolume", api):
+        api.put(PERSISTENTVOLUMECLAIMS, namespaced("data", volumeName="late"))
+        # Claims are reconciled in order, so this one's event shows that the first was seen.
+        api.put(PERSISTENTVOLUMECLAIMS, namespaced("next", storageClassName="missing"))
+        await until(lambda: told(api, "ProvisioningFailed", "next"), "the next claim")
+        api.put(PERSISTENTVOLUMES, volume("late"))
+        await until(lambda: phases(api, PERSISTENTVOLUMECLAIMS) == ["Bound", None], "the binding")
+
+
+async def test_a_volume_is_kept_for_a_claim_that_the_informer_does_not_show_yet() -> None:
+    async with FakeApi() as api, running("persistentvolume", api):
+        await hold_watch(api, PERSISTENTVOLUMECLAIMS)
+        reference = claim_ref(api.put(PERSISTENTVOLUMECLAIMS, namespaced("data")))
+        api.put(PERSISTENTVOLUMES, volume("used", claimRef=reference))
+        api.put(PERSISTENTVOLUMES, volume("replaced", claimRef=reference | {"uid": "earlier"}))
+        api.put(PERSISTENTVOLUMES, volume("unused", claimRef=reference | {"name": "deleted"}))
+        await until(lambda: phases(api, PERSISTENTVOLUMES)[-1], "the last volume")
+        assert phases(api, PERSISTENTVOLUMES) == [None, "Released", "Released"]
+
+
+async def test_a_volume_is_released_with_a_claim_that_never_named_it() -> None:
+    async with FakeApi() as api:
+        claim = namespaced("data", volumeName="another")
+        reference = claim_ref(api.put(PERSISTENTVOLUMECLAIMS, claim))
+        api.put(PERSISTENTVOLUMES, volume("first", claimRef=reference))
+        api.put(PERSISTENTVOLUMES, volume("next"))
+        async with running("persistentvolume", api):
+            await until(lambda: phases(api, PERSISTENTVOLUMES) == [None, "Available"], "both")
+            api.remove(PERSISTENTVOLUMECLAIMS, "default", "data")
+            await until(lambda: phases(api, PERSISTENTVOLUMES)[0] == "Released", "the release")
+
+
+async def test_a_volume_may_refer_to_a_claim_without_a_namespace() -> None:
+    async with FakeApi() as api, running("persistentvolume", api):
+        api.put(PERSISTENTVOLUMES, volume("reserved", claimRef={"name": "data"}))
+        await until(lambda: phases(api, PERSISTENTVOLUMES) == ["Available"], "its phase")
+
+
+async def test_a_pod_gets_its_ephemeral_claim_when_that_of_its_predecessor_is_deleted() -> None:
+    async with FakeApi() as api:
+        api.put(PERSISTENTVOLUMECLAIMS, namespaced("web-0-my-data"))
+        ephemeral = {"name": "my-data", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}
+        pod = api.put(PODS, namespaced("web-0", volumes=[ephemeral]))
+        async with running("ephemeralvolume", api):
+            await until(lambda: told(api, "FailedBinding", "web-0"), "the conflict")
+            api.remove(PERSISTENTVOLUMECLAIMS, "default", "web-0-my-data")
+            await until(lambda: api.objects(PERSISTENTVOLUMECLAIMS), "a new claim")
+        (claim,) = api.objects(PERSISTENTVOLUMECLAIMS)
+        assert claim["metadata"]["ownerReferences"][0]["uid"] == pod["metadata"]["uid"]
+
+
+async def test_endpoints_that_the_informer_does_not_show_yet_are_deleted_with_the_service() -> None:
+    async with FakeApi() as api, running("endpoints", api):
+        await hold_watch(api, ENDPOINTS)
+        api.put(SERVICES, namespaced("web", selector=LABELS, ports=[{"port": 80}]))
+        await until(lambda: api.objects(ENDPOINTS), "the Endpoints")
+        api.remove(SERVICES, "default", "web")
+        await until(lambda: not api.objects(ENDPOINTS), "their deletion")
