@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from podwire.emulator.base.open_files import soft_limit
+from podwire.emulator.net.aio.stack_http import StoppableServer
 from podwire.etcd.core.encoding import gojson
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import CLUSTER_VERSION, SERVER_VERSION
@@ -51,7 +52,7 @@ class Http1Server:
         self._services = services
         self._only = only
         # Handlers are cancelled when their client disconnects, so that waiting calls end.
-        self._server = web.Server(self._handle, access_log=None, handler_cancellation=True)
+        self._server = StoppableServer(self._handle, access_log=None, handler_cancellation=True)
         self._v2_handler: V2Handler | None = None
         self._metrics_renderer: Metrics | None = None
         self._json_api = JsonApi(member, services, _CORS)

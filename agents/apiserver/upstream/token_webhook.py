@@ -16,6 +16,7 @@ from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.daemon import tls_context
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
 from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.net.aio.stack_http import StoppableServer
 
 if TYPE_CHECKING:
     import socket
@@ -47,7 +48,7 @@ async def run_token_webhook(config: ApiServerConfig, listener: socket.socket) ->
             raise web.HTTPBadRequest(text="expected a TokenReview\n")
         return web.json_response(review(body, tokens))
 
-    runner = web.ServerRunner(web.Server(handle, access_log=None), shutdown_timeout=0.1)
+    runner = web.ServerRunner(StoppableServer(handle, access_log=None), shutdown_timeout=0.1)
     await runner.setup()
     try:
         await web.SockSite(runner, listener, ssl_context=tls_context(config)).start()

@@ -180,15 +180,54 @@ def _accepting_any_bytes(protocol: web.RequestHandler, max_line_bytes: int) -> w
     return protocol
 
 
-def _max_line_bytes(server: web.Server) -> int:
-    return int(server._kwargs.get("max_line_size", MAX_LINE_BYTES))
+class _StoppableProtocol(web.RequestHandler):
+    """aiohttp's protocol, without a race between the end of a request and that of a shutdown.
+
+    A shutdown waits for the current request with a future.  If it times out or is cancelled,
+    aiohttp forgets the cancelled future only in the loop's next iteration.  A request that ends in
+    between would set its result, and fail with InvalidStateError.
+    """
+
+    __slots__ = ("_shutdown_waiter",)
+
+    _shutdown_waiter: asyncio.Future[None] | None
+
+    @property
+    def _handler_waiter(self) -> asyncio.Future[None] | None:
+        waiter = self._shutdown_waiter
+        return None if waiter is None or waiter.done() else waiter
+
+    @_handler_waiter.setter
+    def _handler_waiter(self, waiter: asyncio.Future[None] | None) -> None:
+        self._shutdown_waiter = waiter
+
+
+def stoppable_protocol(server: web.Server) -> web.RequestHandler:
+    """Return the protocol for a new connection of a server that may shut down during a request."""
+    try:
+        return _StoppableProtocol(server, loop=server._loop, **server._kwargs)
+    except TypeError:
+        # An application has unknown ``handler_args``, which aiohttp ignores with a warning.
+        return web.Server.__call__(server)
+
+
+class StoppableServer(web.Server):
+    """A server that may shut down during a request."""
+
+    def __call__(self) -> web.RequestHandler:
+        return stoppable_protocol(self)
+
+
+def _proxy_protocol(server: web.Server) -> web.RequestHandler:
+    max_line_bytes = server._kwargs.get("max_line_size", MAX_LINE_BYTES)
+    return _accepting_any_bytes(stoppable_protocol(server), max_line_bytes)
 
 
 class ProxyServer(web.Server):
     """A server that accepts the requests that Go's does, because it may have to pass them on."""
 
     def __call__(self) -> web.RequestHandler:
-        return _accepting_any_bytes(super().__call__(), _max_line_bytes(self))
+        return _proxy_protocol(self)
 
 
 class ProxyAppRunner(web.AppRunner):
@@ -200,7 +239,7 @@ class ProxyAppRunner(web.AppRunner):
         factory = super().server
         if factory is None:
             return None
-        return cast("web.Server", lambda: _accepting_any_bytes(factory(), _max_line_bytes(factory)))
+        return cast("web.Server", partial(_proxy_protocol, factory))
 
 
 class StackSite(web.BaseSite):
@@ -243,7 +282,7 @@ class StackSite(web.BaseSite):
         self._port = server.address[1]
 
 
-class _Protocol(web.RequestHandler):
+class _Protocol(_StoppableProtocol):
     """aiohttp's protocol, with the program's own error page for requests that cannot be parsed."""
 
     __slots__ = ("_error_page", "at_eof", "on_close")

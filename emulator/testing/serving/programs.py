@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.aio.stack_http import stoppable_protocol
 from podwire.emulator.testing.instances.instance import CURRENT, is_dead, is_terminating
 from podwire.emulator.testing.patches.installer import assign
 
@@ -93,7 +94,7 @@ async def started(application: Any) -> AsyncGenerator[Callable[[], asyncio.Proto
     assign("aiohttp.web.Server: request_handler", runner.server, handler)
     entered = [each.cleanup_ctx._exits for each in parts]
     try:
-        yield runner.server
+        yield functools.partial(stoppable_protocol, runner.server)
         if is_terminating():
             assign("aiohttp.web.AppRunner: _shutdown_timeout", runner, RUN_APP_SHUTDOWN_S)
             if is_adapted:
