@@ -285,9 +285,13 @@ class StackSite(web.BaseSite):
 class _Protocol(_StoppableProtocol):
     """aiohttp's protocol, with the program's own error page for requests that cannot be parsed."""
 
-    __slots__ = ("_error_page", "at_eof", "on_close")
+    __slots__ = ("_drained", "_error_page", "_responses", "at_eof", "on_close")
 
+    # Exists once the connection accepts no further request, and is set when it has closed.
+    _drained: asyncio.Event | None
     _error_page: ErrorPage
+    # How many requests have been answered.
+    _responses: int
     at_eof: bool
     # Called once, when the client closes or resets the connection.
     on_close: Callable[[], None] | None
@@ -311,6 +315,26 @@ class _Protocol(_StoppableProtocol):
     def connection_lost(self, exc: BaseException | None) -> None:
         self._client_closed()
         super().connection_lost(exc)
+        if self._drained is not None:
+            self._drained.set()
+
+    async def drain(self) -> None:
+        """Close after the current request; unlike ``shutdown``, keep reading its body."""
+        if self.transport is None:
+            return
+        self._drained = asyncio.Event()
+        if self._responses == self._request_count:
+            self.force_close()
+        await self._drained.wait()
+
+    async def finish_response(
+        self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
+    ) -> tuple[web.StreamResponse, bool]:
+        result = await super().finish_response(request, resp, start_time)
+        self._responses += 1
+        if self._drained is not None:
+            self.force_close()
+        return result
 
     def _client_closed(self) -> None:
         self.at_eof = True
@@ -368,10 +392,16 @@ class PodServer(web.Server):
             max_headers=MAX_HEADERS,
             auto_decompress=False,
         )
+        protocol._drained = None
         protocol._error_page = self._error_page
+        protocol._responses = 0
         protocol.at_eof = False
         protocol.on_close = None
         return _accepting_any_bytes(protocol, self.max_line_bytes)
+
+    async def drain(self) -> None:
+        """Close idle connections, and wait until the others have finished their requests."""
+        await asyncio.gather(*(cast("_Protocol", each).drain() for each in self.connections))
 
 
 class ClientClosedError(Exception):

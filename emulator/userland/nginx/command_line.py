@@ -130,7 +130,7 @@ async def _signal(ctx: ContainerContext, name: str, version: str) -> int:
         )
         return 1
     if name in ("stop", "quit"):
-        master.ctx.stop.set()
+        master.stop(is_graceful=name == "quit")
     elif name == "reload":
         if await check_configuration(ctx, version, CONFIG, "", quiet=True):
             return 1

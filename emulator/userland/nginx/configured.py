@@ -97,6 +97,7 @@ class ConfiguredSite:
         self._bodies = Bodies()
         self.addresses = [(each.host, each.port) for each in site.config.sockets]
         self.max_line_bytes = site.max_line_bytes()
+        self.shutdown_timeout_s = site.shutdown_timeout_s()
         self.ipv6_only = {*self.addresses} - site.config.dual_stack
         secure = {each.port for each in site.config.secure}
         self.secure = [each for each in self.addresses if each[1] in secure]

@@ -5,6 +5,8 @@ Most pods use the image's defaults, so the code for other configurations is impo
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import weakref
 from typing import TYPE_CHECKING, Final
 
@@ -17,7 +19,6 @@ from podwire.emulator.userland.nginx.pages import error_time, numbers_of
 from podwire.emulator.userland.workloads.httpd import HttpService
 
 if TYPE_CHECKING:
-    import asyncio
     import ssl
     from collections.abc import Callable, Sequence
 
@@ -43,6 +44,8 @@ ENTRYPOINT: Final = "docker-entrypoint.sh"
 ENTRYPOINT_SINCE: Final = (1, 19)
 # The first version whose default configuration logs startup in the error log.
 NOTICES_SINCE: Final = (1, 19, 10)
+# The first version whose image has the stop signal SIGQUIT, for a graceful shutdown.
+SIGQUIT_SINCE: Final = (1, 19, 5)
 # The image's files, before and after the entrypoint.
 _DEFAULT_FORMS: Final = {
     path: (file.data, with_ipv6(file.data)) for path, file in DEFAULT_FILES.items()
@@ -59,6 +62,7 @@ class Master:
         "_config",
         "_content",
         "_extra",
+        "_is_graceful",
         "_serves_name",
         "_service",
         "_site",
@@ -90,6 +94,7 @@ class Master:
         self._version = version
         self._config = config
         self._extra = extra
+        self._is_graceful = numbers_of(version) >= SIGQUIT_SINCE
         self._site: DefaultSite | ConfiguredSite = DefaultSite(ctx, version)
         self._clients = ClientConnections(self._serve)
         self._service = HttpService(
@@ -165,12 +170,27 @@ class Master:
             if files in self.started:
                 self.started[files].set()
             await self.ctx.stop.wait()
+            if self._is_graceful:
+                await self._drain()
         finally:
             if self.running.get(files) is self:
                 del self.running[files]
             self._clients.close()
             await self._service.close()
         return 0
+
+    def stop(self, *, is_graceful: bool) -> None:
+        """Begin to shut down, as after SIGQUIT or SIGTERM."""
+        self._is_graceful = is_graceful
+        self.ctx.stop.set()
+
+    async def _drain(self) -> None:
+        """Let the requests in progress finish, for at most ``worker_shutdown_timeout``."""
+        self._clients.close()
+        timeout_s = None if isinstance(self._site, DefaultSite) else self._site.shutdown_timeout_s
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._service.drain()
 
     def _log_start(self) -> None:
         """Log what scripts wait for, unless the pod has a custom ``nginx.conf`` or log."""

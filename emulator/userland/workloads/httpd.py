@@ -104,6 +104,12 @@ class HttpService:
             return self._protocol
         return partial(TlsAccepting, self._protocol, tls, self._network.loop)
 
+    async def drain(self) -> None:
+        """Stop listening, and wait for the requests in progress."""
+        for listener in self._listeners.values():
+            listener.close()
+        await self._server.drain()
+
     async def close(self) -> None:
         """Stop listening; open connections have SHUTDOWN_S to finish."""
         for listener in self._listeners.values():

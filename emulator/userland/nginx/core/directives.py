@@ -41,7 +41,7 @@ used   H         2   map{
 used   H,S,L     0   types{
 used   L         1+  limit_except{
 used   S,L       1+  if{
-used   M         1   daemon? pid worker_processes
+used   M         1   daemon? pid worker_processes worker_shutdown_timeout
 used   E         1   worker_connections
 used   M,H,S,L   1+  error_log
 used   U         1+  server
@@ -78,7 +78,7 @@ used   H,S       1   merge_slashes?
 used   H,S,L,x   1   allow deny
 quiet  M         1   master_process? lock_file pcre_jit? timer_resolution worker_priority
 quiet  M         1   worker_rlimit_nofile worker_rlimit_core working_directory
-quiet  M         1   worker_shutdown_timeout env
+quiet  M         1   env
 quiet  M         1-2 user
 quiet  M         1+  worker_cpu_affinity
 quiet  E         1   accept_mutex? accept_mutex_delay multi_accept? use

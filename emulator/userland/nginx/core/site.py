@@ -8,7 +8,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.http_urls import authority_of
-from podwire.emulator.userland.nginx.core.arguments import bytes_of
+from podwire.emulator.userland.nginx.core.arguments import bytes_of, seconds_of
 from podwire.emulator.userland.nginx.core.config import Listen
 from podwire.emulator.userland.nginx.core.maps import wildcard_of
 from podwire.emulator.userland.nginx.core.template import template
@@ -123,6 +123,10 @@ class NginxSite:
         """Return the limit of a request line or header, the largest of all servers, or 0."""
         buffers = (server.one("large_client_header_buffers") for server in self.config.servers)
         return max((bytes_of(each.args[1]) for each in buffers if each), default=0)
+
+    def shutdown_timeout_s(self) -> float | None:
+        """Return how long a graceful shutdown may take, or None without a limit."""
+        return seconds_of(self.config.main.word("worker_shutdown_timeout", "0")) or None
 
     def server_for(
         self, address: tuple[str, int], host: str
