@@ -18,7 +18,7 @@ from podwire.emulator.diagnosis.core.flows import outcomes
 from podwire.emulator.diagnosis.core.flows.flow_plan import planned_flows
 from podwire.emulator.diagnosis.core.history.flapping import with_flaps
 from podwire.emulator.diagnosis.core.history.losses import flows_of_clients
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, with_effect
+from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, replacing, with_effect
 from podwire.emulator.diagnosis.core.model.obstacle import API_SERVER, ETCD
 from podwire.emulator.diagnosis.core.views.objects import machine_of
 from podwire.emulator.diagnosis.daemons import with_reasons
@@ -129,7 +129,7 @@ async def underlying(
             continue
         if finding.depth is Depth.UNKNOWN:
             return fault
-        return with_effect(fault, finding.cause)
+        return replacing(with_effect(fault, finding.cause), finding)
     return finding
 
 

@@ -83,6 +83,16 @@ class Traced:
         return self.finding.cause if self.finding else ""
 
     @property
+    def kind(self) -> str:
+        """The kind of the cause, or ""."""
+        return self.finding.kind if self.finding else ""
+
+    @property
+    def replaced_kinds(self) -> tuple[str, ...]:
+        """The kinds of the findings that the cause explains."""
+        return self.finding.replaced_kinds if self.finding else ()
+
+    @property
     def remedy(self) -> str:
         """How to repair the cause, or ""."""
         return self.finding.remedy if self.finding else ""
@@ -271,6 +281,8 @@ class Traced:
             "notes": list(self.notes),
             "cause": self.cause,
             "remedy": self.remedy,
+            "kind": str(self.kind),
+            "replaced_kinds": list(map(str, self.replaced_kinds)),
             "diff": list(self.diff),
             "changes": list(map(asdict, self.changes)),
         }

@@ -53,6 +53,7 @@ class Trace:
     ``failure_share`` estimates the fraction of the client's attempts that fail, from 0 to 1.
     ``diff`` shows what a long command of the remedy changes.
     ``changes`` has each ``Change`` that touches the path of a failure, newest first.
+    ``kind`` and ``replaced_kinds`` are those of the cause, as in a ``Finding``, or empty.
     """
 
     delivered: bool
@@ -66,6 +67,8 @@ class Trace:
     failure_share: float = 0.0
     diff: tuple[str, ...] = field(default=(), repr=False)
     changes: tuple[Change, ...] = field(default=(), repr=False)
+    kind: str = field(default="", repr=False)
+    replaced_kinds: tuple[str, ...] = field(default=(), repr=False)
 
     def __str__(self) -> str:
         return self.text
@@ -94,6 +97,8 @@ class Trace:
             traced.failure_share,
             traced.diff,
             traced.changes,
+            traced.kind,
+            traced.replaced_kinds,
         )
 
 

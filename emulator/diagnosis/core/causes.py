@@ -173,7 +173,7 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     root = root_of(finding, evidence, obstacles(evidence))
     if root is None:
         return finding
-    root.add_effects([finding.cause])
+    root.absorb(finding)
     return root.finding
 
 
@@ -260,7 +260,7 @@ def _check(evidence: Evidence) -> list[Finding]:
     roots = obstacles(evidence)
     unexplained = []
     # By the ``id`` of a root.  Adding effects copies a finding, so it is done once for each root.
-    effects: dict[int, list[str]] = {}
+    effects: dict[int, list[Finding]] = {}
     for check in CHECKS:
         if check in _OF_PRIMARY and not is_primary:
             continue
@@ -269,10 +269,10 @@ def _check(evidence: Evidence) -> list[Finding]:
             if root is None:
                 unexplained.append(finding)
             else:
-                effects.setdefault(id(root), []).append(finding.cause)
+                effects.setdefault(id(root), []).append(finding)
 
     for root in roots:
-        root.add_effects(effects.get(id(root), ()))
+        root.absorb(*effects.get(id(root), ()))
     return [root.finding for root in roots] + unexplained
 
 

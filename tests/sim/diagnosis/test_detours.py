@@ -83,6 +83,7 @@ async def test_links_that_no_injected_fault_breaks(podwire_cluster: Cluster) -> 
     assert finding.cause.endswith(detour)
     broken = "The link between node-0 and node-1 does not pass the nodes' probes"
     assert finding.effects == (f"{broken}.",)
+    assert finding.replaced_kinds == ("link-broken",)
 
     # No check finds this route.
     await sh(cluster, "node-0", f"ip route add blackhole {NODE_1}/32; iptables -D INPUT 1")

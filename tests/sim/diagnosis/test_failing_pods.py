@@ -66,7 +66,13 @@ async def test_each_kind_of_failure_leads_to_its_cause(podwire_cluster: Cluster)
     (opening,) = (each.remedy for each in findings if each.subject.kind == "NetworkPolicy")
     assert '"port":53' in opening
     assert '"port":80' in opening
-    cause = (await cluster.trace("client", "svc/chain:80")).cause
+    replaced = {each.subject.name: each.replaced_kinds for each in findings}
+    assert replaced["wbe"] == ("pod-probe",)
+    assert replaced["db"] == ("flapping", "pod-crash", "pod-starting")
+    trace = await cluster.trace("client", "svc/chain:80")
+    assert trace.kind in {each.kind for each in findings if each.subject.name == "db"}
+    assert trace.replaced_kinds == ("pod-crash", "pod-starting")
+    cause = trace.cause
     assert cause.startswith("There is no Service db in namespace default; pod lookup is waiting")
     assert "because its connection to lookup:80 fails" in cause
 

@@ -131,6 +131,7 @@ def test_a_problem_of_a_pod_becomes_the_effect_of_its_root_cause(layers: Any) ->
     evidence = cluster("node-0", NO_KUBELET, objects=[WEB, NOT_READY])
     root = causes.explain(attempt(exchange()), evidence)
     assert (root.kind, root.effects) == ("daemon-stopped", ("It fails.",))
+    assert root.replaced_kinds == ("pod-crash",)
     assert causes.diagnose(evidence) == [root, other]
 
 

@@ -93,6 +93,7 @@ def test_json_has_notes_apart_from_findings() -> None:
             "is_note": False,
             "changes": [],
             "diff": [],
+            "replaced_kinds": [],
         }
     ]
     assert document["checked"]["machines"] == 3

@@ -18,7 +18,13 @@ from podwire.emulator.base.text.printable import printable
 from podwire.emulator.diagnosis.core.flows.outcomes import same_fault
 from podwire.emulator.diagnosis.core.journal.undoing import continued
 from podwire.emulator.diagnosis.core.model.families import version_of
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, as_clause
+from podwire.emulator.diagnosis.core.model.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    as_clause,
+    replacing,
+)
 from podwire.emulator.diagnosis.core.services.activity import (
     failed_calls,
     failing_container,
@@ -142,11 +148,11 @@ def explanation_of(finding: Finding, chain: Sequence[Link], evidence: Evidence) 
     for link in chain:
         if link.cause is None or not link.is_needed:
             return Explanation(_with_clues(finding, link, evidence), effects)
-        finding, effects = link.cause, (_effect(link, evidence), *effects)
+        finding, effects = replacing(link.cause, finding), (_effect(link, evidence), *effects)
     pods = [link.pod for link in chain]
     awaited = failing_pod(finding, evidence)
     if awaited is not None and awaited in pods:
-        finding = _cycle(pods[pods.index(awaited) :])
+        finding = replacing(_cycle(pods[pods.index(awaited) :]), finding)
     return Explanation(replace(finding, is_note=False), effects)
 
 
@@ -256,5 +262,5 @@ def with_explanations(
         added = [f"{effect}." for effect in effects if as_clause(effect) not in merged.cause]
         effects = tuple(dict.fromkeys((*merged.effects, *added, *finding.effects)))
         result = [each for each in result if each is not known]
-        result.append(replace(merged, effects=effects))
+        result.append(replacing(replace(merged, effects=effects), root))
     return result

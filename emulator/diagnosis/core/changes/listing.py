@@ -13,7 +13,7 @@ from podwire.emulator.diagnosis.core.changes.scope import scope_of
 from podwire.emulator.diagnosis.core.explainers.silent_neighbors import explain_silent_neighbor
 from podwire.emulator.diagnosis.core.journal.change_texts import of_machine, of_object
 from podwire.emulator.diagnosis.core.model.families import version_of
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, replacing
 from podwire.emulator.diagnosis.core.services.moved_pods import with_moved_pods
 from podwire.emulator.kube.changes.records import object_of
 from podwire.emulator.kube.changes.undo import differences_of, joined
@@ -79,7 +79,8 @@ def _from_path(finding: Finding, attempt: Attempt | None, evidence: Evidence) ->
     """Replace an unknown cause, which no change explains either, with what the path shows."""
     if finding.depth is not Depth.UNKNOWN or attempt is None:
         return finding
-    return explain_silent_neighbor(attempt.backend or attempt, evidence) or finding
+    cause = explain_silent_neighbor(attempt.backend or attempt, evidence)
+    return replacing(cause, finding) if cause else finding
 
 
 def _is_incidental(touching: _Touching, finding: Finding) -> bool:

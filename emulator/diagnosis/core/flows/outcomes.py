@@ -22,6 +22,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
     Finding,
     FindingKind,
     about_machine,
+    replacing,
     with_effect,
 )
 from podwire.emulator.diagnosis.core.obstacles.survey import obstacles
@@ -200,14 +201,13 @@ def _with_consequences(
 ) -> list[Finding]:
     """Turn the findings that follow from the cause of a lost flow into effects of that ``root``."""
     ends = {attempt.client.node, machine_with(evidence, attempt.destination.host)}
-    effects = list(root.effects)
+    merged = root
     remaining = []
     for finding in findings:
         if _follows_from(root, finding, attempt.destination, ends):
-            effects.append(finding.cause)
+            merged = replacing(with_effect(merged, finding.cause), finding)
         else:
             remaining.append(finding)
-    merged = replace(root, effects=tuple(effects))
     return [merged if finding is root else finding for finding in remaining]
 
 

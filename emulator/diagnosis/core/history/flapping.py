@@ -48,6 +48,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
     FindingKind,
     Subject,
     as_clause,
+    replacing,
     with_effect,
 )
 from podwire.emulator.diagnosis.core.services.addresses import services_at
@@ -86,7 +87,8 @@ def with_flaps(findings: Sequence[Finding], evidence: Evidence) -> list[Finding]
         if flap.depth is Depth.WORKLOAD and same_pod:
             # It is down at the moment.
             if not flap.is_note:
-                result[result.index(same_pod[0])] = with_effect(same_pod[0], flap.cause)
+                merged = replacing(with_effect(same_pod[0], flap.cause), flap)
+                result[result.index(same_pod[0])] = merged
         # Sessions and connections that fail for no known reason may follow from any other problem.
         elif flap.depth not in (Depth.SESSION, Depth.SERVICE) or not has_problem:
             result.append(flap)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.journal.machine_changes import origin_of
+from podwire.emulator.diagnosis.core.model.finding import replacing
 from podwire.emulator.diagnosis.core.routing.deviations import deviations_at, sentence
 from podwire.emulator.diagnosis.core.views.places import place_at
 
@@ -26,7 +27,7 @@ def with_leftovers(
     for reported in findings:
         if reported.problem == loop.problem and not reported.is_note:
             effects = (*(each.cause for each in leftovers), *reported.effects)
-            merged = replace(reported, effects=effects)
+            merged = replacing(replace(reported, effects=effects), *leftovers)
             remaining = [each for each in findings if each not in leftovers]
             return [merged if each is reported else each for each in remaining]
     return list(findings)

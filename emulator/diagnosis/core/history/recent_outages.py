@@ -25,7 +25,7 @@ from podwire.emulator.diagnosis.core.history.losses import (
 )
 from podwire.emulator.diagnosis.core.history.periods import time_span
 from podwire.emulator.diagnosis.core.history.repeated_changes import undone_change
-from podwire.emulator.diagnosis.core.model.finding import Depth, as_clause
+from podwire.emulator.diagnosis.core.model.finding import Depth, as_clause, replacing
 from podwire.emulator.diagnosis.core.views.objects import subject
 from podwire.emulator.kube.client.meta import pod_ips
 
@@ -65,7 +65,7 @@ def with_outages(
     # The repair of one outage would last only until the next.
     if flap.depth is Depth.CONFIGURATION:
         cause = f"{finding.problem}, after {as_clause(flap.cause)}"
-        return replace(flap, cause=cause), notes
+        return replacing(replace(flap, cause=cause), finding), notes
     return finding, [as_clause(flap.problem)]
 
 

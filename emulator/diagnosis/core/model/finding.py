@@ -280,7 +280,9 @@ class Finding:
     machine that has the fault, and ``peer`` the other end if only one link or session is affected.
     With ``is_note``, the state is unusual but valid, and ``diagnose`` does not count it.
     ``changes`` are the recent changes that touch what fails, newest first.  If the remedy has a
-    long command, ``diff`` has the lines that show what it changes.
+    long command, ``diff`` has the lines that show what it changes.  ``replaced_kinds`` has the
+    kinds of the findings that are not reported because this one explains them, such as
+    ``pod-crash`` for a missing Service.
     """
 
     kind: FindingKind
@@ -296,6 +298,7 @@ class Finding:
     is_note: bool = False
     changes: tuple[Change, ...] = ()
     diff: tuple[str, ...] = ()
+    replaced_kinds: tuple[FindingKind, ...] = ()
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "kind", FindingKind.of(self.kind))
@@ -323,6 +326,17 @@ def causing(finding: Finding, consequence: str) -> Finding:
 def with_effect(finding: Finding, effect: str) -> Finding:
     """Return a finding with one more effect."""
     return replace(finding, effects=(*finding.effects, effect))
+
+
+def with_replaced_kinds(root: Finding, *kinds: FindingKind) -> Finding:
+    """Return a root cause with more ``replaced_kinds``, which are sorted and lack its own."""
+    return replace(root, replaced_kinds=tuple(sorted({*root.replaced_kinds, *kinds} - {root.kind})))
+
+
+def replacing(root: Finding, *findings: Finding) -> Finding:
+    """Return a root cause that is reported instead of findings, and of what those replaced."""
+    kinds = (kind for finding in findings for kind in (finding.kind, *finding.replaced_kinds))
+    return with_replaced_kinds(root, *kinds)
 
 
 def about_machine(

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, replacing
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -42,7 +42,7 @@ def merged(findings_by_version: Mapping[int, Iterable[Finding]]) -> list[Finding
                 key = finding.cause, ""
             first = distinct.get(key, finding)
             effects = dict.fromkeys((*first.effects, *finding.effects))
-            distinct[key] = replace(first, effects=tuple(effects))
+            distinct[key] = replacing(replace(first, effects=tuple(effects)), finding)
             versions.setdefault(key, set()).add(version)
     if not is_dual_stack:
         return list(distinct.values())

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.text import phrases
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.emulator.diagnosis.core.model.finding import Depth, replacing
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -108,6 +108,11 @@ class Obstacle:
         """Append the effects that the finding does not have yet."""
         merged = dict.fromkeys((*self.finding.effects, *effects))
         self.finding = replace(self.finding, effects=tuple(merged))
+
+    def absorb(self, *findings: Finding) -> None:
+        """Turn findings that follow from this obstacle into its effects."""
+        self.add_effects(finding.cause for finding in findings)
+        self.finding = replacing(self.finding, *findings)
 
 
 def breaking_routes(obstacles: Iterable[Obstacle]) -> list[Obstacle]:

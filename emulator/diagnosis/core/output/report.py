@@ -53,6 +53,7 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
         "effects": list(finding.effects),
         "changes": [asdict(change) for change in finding.changes],
         "diff": list(finding.diff),
+        "replaced_kinds": [kind.value for kind in finding.replaced_kinds],
     }
 
 

@@ -10,7 +10,13 @@ from dataclasses import replace
 from itertools import product
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, about_machine, causing
+from podwire.emulator.diagnosis.core.model.finding import (
+    Depth,
+    FindingKind,
+    about_machine,
+    causing,
+    with_replaced_kinds,
+)
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle, listed, on_node, sides
 from podwire.emulator.diagnosis.core.packets import earlier_releases
 from podwire.emulator.diagnosis.core.routing import detours
@@ -109,6 +115,7 @@ def _explains(root: Obstacle, report: _Report) -> bool:
 
 def _add_to_root(root: Obstacle, reports: Sequence[_Report], evidence: Evidence) -> None:
     """State that an obstacle breaks links; a firewall is bypassed if all of them have a detour."""
+    root.finding = with_replaced_kinds(root.finding, FindingKind.LINK_BROKEN)
     if root.finding.depth is Depth.FIREWALL:
         blocked = in_link_order({link_between(*ends) for ends in product(root.nodes, root.peers)})
         if blocked and all(detours.paths_around(evidence, *link) for link in blocked):

@@ -10,7 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, about_machine
+from podwire.emulator.diagnosis.core.model.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    about_machine,
+    with_replaced_kinds,
+)
 from podwire.emulator.diagnosis.core.model.obstacle import (
     API_SERVER,
     ETCD,
@@ -156,7 +162,9 @@ def _attribute(protocol: str, sessions: _Sessions, candidates: Sequence[Obstacle
 
     for index, pairs in pairs_by_index.items():
         effects = [f"{_down_sentence(protocol, near, far)}." for near, far in sides(pairs)]
-        candidates[index].add_effects(effects)
+        root = candidates[index]
+        root.add_effects(effects)
+        root.finding = with_replaced_kinds(root.finding, FindingKind.SESSION_DOWN)
     return unexplained
 
 
