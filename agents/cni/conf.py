@@ -8,6 +8,7 @@ import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
+from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
@@ -75,6 +76,7 @@ class NetworkConf(NamedTuple):
     name: str
     cni_version: str
     plugins: tuple[dict[str, Any], ...]
+    path: str
 
 
 # Runtimes ask for it every second and for each pod.
@@ -83,7 +85,7 @@ def parse_conf(text: str, path: str) -> NetworkConf:
     """Read a .conf (one plugin) or .conflist; raises CniError naming the file."""
     try:
         document = json.loads(text)
-    except ValueError as error:
+    except MALFORMED as error:
         raise CniError(f"error parsing configuration {path}: {error}") from None
     if not isinstance(document, dict) or not document.get("name"):
         raise CniError(f"error parsing configuration {path}: no 'name'")
@@ -96,14 +98,14 @@ def parse_conf(text: str, path: str) -> NetworkConf:
         if not isinstance(plugin, dict) or not plugin.get("type"):
             raise CniError(f"error parsing configuration {path}: missing 'type'")
         chained.append({**plugin, "name": document["name"], "cniVersion": version})
-    return NetworkConf(str(document["name"]), version, tuple(chained))
+    return NetworkConf(str(document["name"]), version, tuple(chained), path)
 
 
 def load_conf(directory: Path | str) -> NetworkConf | None:
     """Return the directory's first configuration by name, which is the one that runtimes use."""
     try:
         names = sorted(os.listdir(directory))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError:
         return None
     for name in names:
         if name.endswith((".conf", ".conflist", ".json")):

@@ -57,7 +57,7 @@ class HostLocal:
         try:
             handle = self._open_lock()
         except OSError as error:
-            raise CniError(f"{self._dir}: {error.strerror}") from None
+            raise CniError(f"{error.filename}: {error.strerror}") from None
         try:
             flock(handle, LOCK_EX)
             yield

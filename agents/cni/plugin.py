@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -25,13 +26,14 @@ from podwire.agents.cni.result import AddressConf, CniResult
 from podwire.agents.cni.subnetenv import SUBNET_FILE, SubnetEnv, missing_file, parse_subnet_env
 from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
+from podwire.emulator.base.files.disk_errors import MALFORMED
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.files.read_file import read_file
-from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable, Collection
+    from collections.abc import Collection
 
     from podwire.emulator.base.eras import CniBehavior
     from podwire.emulator.host.control.wants import Wants
@@ -95,9 +97,11 @@ class NodeCni:
         path, text = conf or default_conf(legacy=behavior.has_legacy_config)
         file = self._path(path)
         self._conf_dir = str(file.parent)
-        # Keep a default configuration that was edited.
-        if conf is not None or not file.exists():
-            _write(replace_file, str(file), text.encode())
+        installed = KeptFile(file, logging.getLogger("podwire.cni"))
+        if conf is None:
+            installed.write_default(text)
+        else:
+            installed.write(text)
 
     def ready(self) -> str | None:
         """None when pods can be added, else the message of the container runtime.
@@ -129,9 +133,12 @@ class NodeCni:
         cached = self._cached(conf.name, container_id, ifname)
         if cached is not None:
             return cached
-        _, _, delegate, text, bridge, ipam = self._delegate(conf)
+        try:
+            _, _, delegate, text, bridge, ipam = self._delegate(conf)
+        except MALFORMED as error:
+            raise CniError(f"error parsing configuration {conf.path}: {error!r}") from None
         saved = self._saved_path(container_id)
-        _write(_write_new, saved, text)
+        _write(saved, text)
         try:
             leases = ipam.add(delegate["ipam"], container_id, ifname, preferred=preferred)
             addresses = tuple(
@@ -185,7 +192,7 @@ class NodeCni:
         A crash of the machine or a full disk can leave an empty file, which must not keep the
         node from starting.
         """
-        with contextlib.suppress(ValueError), open(saved, encoding="utf-8") as file:
+        with contextlib.suppress(OSError, *MALFORMED), open(saved, encoding="utf-8") as file:
             delegate = json.load(file)
             if isinstance(delegate, dict) and delegate.keys() >= {"name", "ipam"}:
                 return [delegate]
@@ -267,24 +274,24 @@ class NodeCni:
             "result": result.to_json("0.3.1" if conf.cni_version < "0.3" else conf.cni_version),
         }
         path = self._result_path(conf.name, container_id, ifname)
-        _write(_write_new, path, orjson.dumps(document))
+        _write(path, orjson.dumps(document))
 
     def _cached(self, network: str, container_id: str, ifname: str) -> CniResult | None:
         try:
             with open(self._result_path(network, container_id, ifname), encoding="utf-8") as file:
                 return CniResult.from_json(json.load(file)["result"])
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+        except (OSError, *MALFORMED):
             return None
 
 
-def _write(write: Callable[[str, bytes], None], path: str, data: bytes) -> None:
+def _write(path: str, data: bytes) -> None:
     """Write a file and, before the first one, its folder."""
     try:
         try:
-            write(path, data)
+            _write_new(path, data)
         except FileNotFoundError:
             Path(path).parent.mkdir(parents=True, exist_ok=True, mode=0o755)
-            write(path, data)
+            _write_new(path, data)
     except OSError as error:
         raise CniError(f"write {path}: {error.strerror}") from None
 

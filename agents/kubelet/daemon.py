@@ -27,6 +27,7 @@ from podwire.agents.kubelet.sandbox import complaint_of
 from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.base.clock_jumps import clock_jumps
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.usage import count_tasks
@@ -187,8 +188,7 @@ class Kubelet:
         """Serve until cancelled."""
         count_tasks(asyncio.get_running_loop())
         self._role.log.info('Hairpin mode set to "hairpin-veth"')
-        dead = await self._plugin.collect([])
-        if dead:
+        if dead := await self._collect([]):
             self._role.log.info("released the addresses of %d dead sandboxes", len(dead))
         self.server.start()
         try:
@@ -223,7 +223,7 @@ class Kubelet:
         await self._services.synced.wait()
         await self._pods.synced.wait()
         for _ in range(FIRST_READY_POLLS if self._pods.lister.list() else 0):
-            if complaint_of(self._plugin) is None:
+            if complaint_of(self._plugin, self.config) is None:
                 break
             await asyncio.sleep(READY_POLL_S)
         # Pods may have been deleted while this node was down.
@@ -379,16 +379,19 @@ class Kubelet:
             await until_tick(COLLECT_S)
             await self._role.gate.until_open()
             live = [each for worker in self.workers.values() for each in worker.sandbox_ids]
-            try:
-                dead = await self._plugin.collect(live)
-            except (PodwireError, OSError) as error:
-                self._role.log.warning("dead sandboxes: %s", error)
-                continue
-            except Exception:  # a bug in a pod network must not end the node
-                self._role.log.exception("cannot garbage-collect dead sandboxes")
-                continue
-            if dead:
+            if dead := await self._collect(live):
                 self._role.log.info("released the addresses of %d failed sandboxes", len(dead))
+
+    async def _collect(self, live: list[str]) -> tuple[str, ...]:
+        """Clean up the other sandboxes and return their IDs; a failure leaves them for later."""
+        try:
+            return await self._plugin.collect(live)
+        except (PodwireError, OSError) as error:
+            cause = message_on_machine(error, self.config.state_dir)
+            self._role.log.warning("dead sandboxes: %s", cause)
+        except Exception:  # a bug in a pod network must not end the node
+            self._role.log.exception("cannot garbage-collect dead sandboxes")
+        return ()
 
 
 async def run_kubelet(

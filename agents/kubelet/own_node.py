@@ -113,7 +113,7 @@ class OwnNode:
     async def _until_network_is_ready(self) -> None:
         """Wait a moment for it: a Node that is Ready from the start needs no second report."""
         for _ in range(REGISTER_POLLS):
-            if complaint_of(self._plugin) is None:
+            if complaint_of(self._plugin, self._config) is None:
                 return
             await asyncio.sleep(READY_POLL_S)
 
@@ -177,7 +177,7 @@ class OwnNode:
     def _status(self) -> Object:
         return node_status(
             self._config,
-            not_ready=complaint_of(self._plugin),
+            not_ready=complaint_of(self._plugin, self._config),
             known=self._node,
             boot_id=self._boot_id,
             now=self._role.clock.time(),
@@ -198,7 +198,7 @@ class OwnNode:
                 self._has_restarted = False
                 await self._register()
             self._resync_requested.clear()
-            not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
+            not_ready, now = complaint_of(self._plugin, self._config), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
             # The Node's last known content.
             annotations = None if denied or now >= due_at else self._config.annotations()
@@ -237,7 +237,8 @@ class OwnNode:
             is_same = False
             try:
                 is_same = (
-                    complaint_of(self._plugin) is None and self._config.annotations() == annotations
+                    complaint_of(self._plugin, self._config) is None
+                    and self._config.annotations() == annotations
                 )
             finally:  # after an error too: the task then meets it itself
                 if is_same and self._role.clock.monotonic() < due_at:

@@ -12,6 +12,7 @@ from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.userland.shell.processes import Program
@@ -55,7 +56,7 @@ class PodSandbox:
     async def create(self, pod: PodSpec, renew: Callable[[str], None]) -> bool:
         """Return False after a failure; ``renew`` gets the ID if the pause process is signaled."""
         node = self._node
-        complaint = complaint_of(node.plugin)
+        complaint = complaint_of(node.plugin, node.config)
         if complaint is not None and not pod.host_network:
             self._event("Warning", "NetworkNotReady", texts.network_not_ready(complaint))
             self._back_off(transient=True)
@@ -87,7 +88,8 @@ class PodSandbox:
             elif isinstance(error, HostnameTooLongError):
                 text = f"Failed to create pod sandbox: {error}"
             else:
-                text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, str(error))
+                cause = message_on_machine(error, node.config.state_dir)
+                text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, cause)
             self._event("Warning", "FailedCreatePodSandBox", text)
             return False
         finally:
@@ -112,8 +114,9 @@ class PodSandbox:
         try:
             await delete_sandbox(sandbox, node.kernel, node.plugin)
         except (PodwireError, OSError) as error:
+            cause = message_on_machine(error, node.config.state_dir)
             text = texts.sandbox_not_removed(
-                pod.uid, sandbox.sandbox_id, node.plugin.plugin_type, str(error)
+                pod.uid, sandbox.sandbox_id, node.plugin.plugin_type, cause
             )
             self._event("Warning", "FailedKillPod", text)
             self._back_off()

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from podwire.agents.kubelet.core.hostnames import host_names, kernel_hostname
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.baseline import baseline_of
 from podwire.emulator.net.stack.sock.call_log import CallLog
@@ -50,15 +52,15 @@ class PodNetwork(Protocol):
         """Clean up sandboxes that are not in ``live``; returns their IDs."""
 
 
-def complaint_of(plugin: PodNetwork) -> str | None:
+def complaint_of(plugin: PodNetwork, config: KubeletConfig) -> str | None:
     """Why the plugin cannot add pods now; None if it can.
 
-    It reads files, which a process with too many open files or a broken disk cannot.
+    It reads files, which may be invalid or unreadable.  That only makes the node NotReady.
     """
     try:
         return plugin.ready()
-    except OSError as error:
-        return f"cni config cannot be read: {error}"
+    except (PodwireError, OSError) as error:
+        return f"cni config cannot be read: {message_on_machine(error, config.state_dir)}"
 
 
 @dataclass(slots=True)

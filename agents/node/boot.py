@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.files.disk_errors import message_on_machine
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.tls.support import SCHEME
 from podwire.emulator.net.addr import V6, Prefix, format_ip, join_host_port
 from podwire.emulator.net.stack.baseline import baseline_of
@@ -20,6 +21,7 @@ from podwire.emulator.userland.shell.proc_sys import ProcSys
 from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
+    import logging
     from collections.abc import Mapping
 
     from podwire.agents.node.config import NodeConfig
@@ -100,47 +102,40 @@ def _add_nic(root: NetNs, config: NodeConfig, mtu: int) -> None:
         root.route_replace(Route(Prefix(V6, 0), dev=nic.name, gateway=config.gateway6))
 
 
-def prepare_disk(config: NodeConfig) -> None:
-    """Make what a machine has on its disk, except what is there from its last boot."""
+def prepare_disk(config: NodeConfig, log: logging.Logger) -> None:
+    """Make what a machine has on its disk, except what is there from its last boot.
+
+    The machine boots even if a user's file is in the way, because its shell is needed to remove it.
+    """
+    home = config.root / login_of(config).home.lstrip("/")
     # Every Linux has /tmp, and users let the node's programs write there.
-    for place in ("tmp", "root", login_of(config).home.lstrip("/")):
-        (config.root / place).mkdir(parents=True, exist_ok=True)
-    write_resolv_conf(config)
-    _write_names(config)
-    _write_kubeconfig(config)
-    _write_files(config)
+    for place in (config.root / "tmp", config.root / "root", home):
+        try:
+            place.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            log.error("cannot create the directory %s", message_on_machine(error, config.root))
+    for name, text in _name_files(config).items():
+        KeptFile(config.root / "etc" / name, log, 0o644).write_default(text)
+    _write_kubeconfig(config, log)
+    for name, text in config.files.items():
+        KeptFile(home / name, log, 0o644).write_default(text)
 
 
-def write_resolv_conf(config: NodeConfig) -> None:
-    """Name the gateway as the node's name server, unless the user has written the file."""
-    path = config.root / "etc" / "resolv.conf"
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        # Cluster DNS forwards to it from a pod, which may have only IPv6.
-        gateway = config.gateway if 4 in config.families else config.gateway6
-        replace_file(path, f"nameserver {format_ip(gateway)}\n".encode())
-
-
-def _write_names(config: NodeConfig) -> None:
-    """Name the node itself, unless the user has written the files."""
+def _name_files(config: NodeConfig) -> dict[str, str]:
+    """Return the files of /etc that name the node itself, and the gateway as its name server."""
+    # Cluster DNS forwards to it from a pod, which may have only IPv6.
+    gateway = config.gateway if 4 in config.families else config.gateway6
     hosts = f"127.0.0.1\tlocalhost\n{format_ip(config.ip)}\t{config.name}\n"
     if config.ip6:
         hosts += f"::1\tlocalhost\n{format_ip(config.ip6)}\t{config.name}\n"
-    for name, text in (("hostname", f"{config.name}\n"), ("hosts", hosts)):
-        path = config.root / "etc" / name
-        if not path.exists():
-            replace_file(path, text.encode(), 0o644)
+    return {
+        "resolv.conf": f"nameserver {format_ip(gateway)}\n",
+        "hostname": f"{config.name}\n",
+        "hosts": hosts,
+    }
 
 
-def _write_files(config: NodeConfig) -> None:
-    """Write the files of the cluster file into the user's home, unless they are there."""
-    for name, text in config.files.items():
-        path = config.root / login_of(config).home.lstrip("/") / name
-        if not path.exists():
-            replace_file(path, text.encode(), 0o644)
-
-
-def _write_kubeconfig(config: NodeConfig) -> None:
+def _write_kubeconfig(config: NodeConfig, log: logging.Logger) -> None:
     """Give the user a kubeconfig with the API server's emulated address, unless there is one."""
     home = config.root / login_of(config).home.lstrip("/")
     relay = next((each for each in config.relays if each.name == "controlplane"), None)
@@ -150,10 +145,9 @@ def _write_kubeconfig(config: NodeConfig) -> None:
     is_vagrant = config.is_laptop and config.era.has_vagrant_laptop
     for name in (KUBECONFIG, *([VAGRANT_KUBECONFIG] if is_vagrant else [])):
         path = home / name
-        if not path.exists():
+        if not path.is_file():
             text = config.admin_kubeconfig.read_text().replace(config.kubeconfig.server, server)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            replace_file(path, text.encode())
+            KeptFile(path, log).write_default(text)
 
 
 def root_shell(

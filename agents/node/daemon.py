@@ -67,7 +67,7 @@ class Node:
         try:
             self.services.faults.boot()
             await uplink.start()
-            prepare_disk(config)
+            prepare_disk(config, self.env.log)
             config.control_socket.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             await self._control.listen(str(config.control_socket), self.platform.control)
             await (

@@ -60,7 +60,7 @@ class NodeFaults:
         self._env = env
         self._kernel = kernel
         self._links = links
-        self.programs = ProgramFaults(config.name, env.clock.time)
+        self.programs = ProgramFaults(config.name, env.clock.time, config.root)
         self._state = FaultState(is_routed=config.topology.is_routed)
         # The faults that this node's report is for.
         self._reported: tuple[LinkFault, ...] = ()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.boot import VAGRANT_KUBECONFIG, login_of
 from podwire.agents.node.ssh_server import key_of
-from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.userland.shell.commands.net.ssh import KEY_FILE
 
 # Where ``kubectl proxy`` of the laptop listens, for the browser of the host.
@@ -15,25 +15,25 @@ PROXY_PORT: Final = 8001
 GUESTBOOK: Final = Path(__file__).parent / "files" / "guestbook.yaml"
 
 if TYPE_CHECKING:
+    import logging
+
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.userland.shell.context import Command
 
 
-def prepare_laptop(config: NodeConfig) -> None:
+def prepare_laptop(config: NodeConfig, log: logging.Logger) -> None:
     """Write the files that its user needs, unless they are there."""
-    write_ssh_key(config)
+    write_ssh_key(config, log)
     if config.era.has_vagrant_laptop:
         home = config.root / login_of(config).home.lstrip("/")
         for folder in (home, (home / VAGRANT_KUBECONFIG).parent):
-            if not (folder / GUESTBOOK.name).exists():
-                replace_file(folder / GUESTBOOK.name, GUESTBOOK.read_bytes(), 0o644)
+            KeptFile(folder / GUESTBOOK.name, log, 0o644).write_default(GUESTBOOK.read_text())
 
 
-def write_ssh_key(config: NodeConfig) -> None:
+def write_ssh_key(config: NodeConfig, log: logging.Logger) -> None:
     """Let its user log in to all machines of the cluster."""
     path = config.root / login_of(config).home.lstrip("/") / KEY_FILE
-    path.parent.mkdir(parents=True, exist_ok=True)
-    replace_file(path, f"{key_of(config.kubelet_token)}\n".encode())
+    KeptFile(path, log).write(f"{key_of(config.kubelet_token)}\n")
 
 
 def laptop_commands(config: NodeConfig) -> dict[str, Command]:

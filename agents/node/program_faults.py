@@ -1,4 +1,4 @@
-"""Stops or slows individual programs of a node until they are healed."""
+"""Stops or slows individual programs of a node until they are healed, and restarts failed ones."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.units.unit import Unit
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.disk_errors import file_problem
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
+    from pathlib import Path
 
     from podwire.agents.pod_network import Daemon
     from podwire.emulator.host.role import RoleEnv
@@ -20,14 +22,17 @@ if TYPE_CHECKING:
     # Its argument is to be called when the program has done what it does first.
     Program = Callable[[Callable[[str], None]], Coroutine[Any, Any, None]]
 
-# The wait before a restarted daemon that has failed is started again.
+# The wait before a daemon that has failed is started again.
 RESTART_S: Final = 5.0
+_FAILED: Final = "%s failed, and restarts in %g s: %s"
 
 
 class ProgramFaults:
     """Which programs of one node are down or slow."""
 
-    def __init__(self, node: str, now: Callable[[], float]) -> None:
+    def __init__(self, node: str, now: Callable[[], float], root: Path) -> None:
+        # The node's disk.
+        self.root = root
         self._node = node
         self._now = now
         self._units: dict[str, Unit] = {}
@@ -110,17 +115,35 @@ class ProgramFaults:
         """See ``Machine.supervise``."""
         unit = self.unit(name)
         env = unit.attach(env)
-        await self.until_startable(name, env.on_ready)
-        await _run_until(daemon(env), unit.killed, before_kill=before_kill)
+        await self._run_once(unit, env, daemon, before_kill)
         while True:
-            await self.until_startable(name, env.on_ready)
             try:
-                await _run_until(daemon(env), unit.killed, before_kill=before_kill)
+                await self._run_once(unit, env, daemon, before_kill)
             except* UsageError as group:
                 # The kernel may reject what the daemon writes, because a user has changed it.
-                error = group.exceptions[0]
-                env.log.error("%s failed, and restarts in %g s: %s", name, RESTART_S, error)
+                env.log.error(_FAILED, name, RESTART_S, group.exceptions[0])
                 await wait_for_event(unit.changed, RESTART_S)
+
+    async def _run_once(
+        self, unit: Unit, env: RoleEnv, daemon: Daemon, before_kill: Callable[[], None] | None
+    ) -> None:
+        """Run a daemon until it is due for a restart.
+
+        If a file of the node makes it exit, only its unit fails, and the node boots without it:
+        the user needs the node's shell to repair the file.
+        """
+        await self.until_startable(unit.name, env.on_ready)
+        try:
+            await _run_until(daemon(env), unit.killed, before_kill=before_kill)
+        except Exception as error:
+            problem = file_problem(error, self.root)
+            if problem is None:
+                raise
+            env.log.error(_FAILED, unit.name, RESTART_S, problem)
+            unit.set_failure(problem)
+            env.on_ready(problem)
+            await wait_for_event(unit.changed, RESTART_S)
+            unit.set_failure("")
 
     async def run(self, name: str, program: Program, on_ready: Callable[[str], None]) -> None:
         """Run a program that does not use its gate whenever it is not down, until cancelled.

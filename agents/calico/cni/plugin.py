@@ -29,6 +29,7 @@ from podwire.agents.calico.cni.core.conf import (
     resolve_pools,
     workload_endpoint,
 )
+from podwire.agents.calico.cni.result import IFNAME, CalicoResult
 from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.core.block import ReleaseOptions
 from podwire.agents.calico.resources.errors import (
@@ -41,10 +42,12 @@ from podwire.agents.calico.resources.kinds import endpoint_name, name_of, resour
 from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.datastore import Query
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.disk_errors import MALFORMED
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.values import value_class
 from podwire.emulator.kube.client.meta import pod_address_of
-from podwire.emulator.net.addr import Addr, Prefix, format_ip, format_mac
+from podwire.emulator.net.addr import Addr, format_mac
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -62,60 +65,7 @@ NOT_INITIALIZED: Final = "cni plugin not initialized"
 NOT_READY: Final = "Calico is currently not ready to process requests"
 # Time limit of an IPAM request once it has the host's lock (ipam_plugin.go).
 IPAM_TIMEOUT_S: Final = 90.0
-IFNAME: Final = "eth0"
 _SANDBOXES: Final = "var/lib/calico/sandboxes"
-_ANNOTATION: Final = "cni.projectcalico.org/"
-
-
-@value_class
-class CalicoResult:
-    """The result of ADD."""
-
-    addresses: tuple[Addr, ...]
-    interface: str
-    mac: str
-    container_id: str
-
-    @property
-    def ip(self) -> str:
-        """The pod's primary address as text."""
-        return format_ip(self.addresses[0])
-
-    @property
-    def ips(self) -> tuple[str, ...]:
-        """The pod's addresses as text, one for each family."""
-        return tuple(map(format_ip, self.addresses))
-
-    @property
-    def _networks(self) -> list[Prefix]:
-        return [Prefix.single(ip) for ip in self.addresses]
-
-    @property
-    def annotations(self) -> dict[str, str]:
-        """The annotations that Calico writes on the Pod object."""
-        return {
-            f"{_ANNOTATION}containerID": self.container_id,
-            f"{_ANNOTATION}podIP": str(self._networks[0]),
-            f"{_ANNOTATION}podIPs": ",".join(map(str, self._networks)),
-        }
-
-    def to_json(self, cni_version: str, netns: str) -> dict[str, Any]:
-        """The result in the format of the CNI specification."""
-        return {
-            "cniVersion": cni_version,
-            "interfaces": [
-                {
-                    "name": self.interface,
-                    "mac": format_mac(pod_links.HOST_MAC),
-                },
-                {"name": IFNAME, "mac": self.mac, "sandbox": f"/var/run/netns/{netns}"},
-            ],
-            "ips": [
-                {"version": str(each.version), "interface": 1, "address": str(each)}
-                for each in self._networks
-            ],
-            "dns": {},
-        }
 
 
 @value_class
@@ -182,9 +132,7 @@ class CalicoCni:
         self._lock = asyncio.Lock()
         # Of the last ADD that failed, until an equal one succeeds.
         self.failed_request: FailedRequest | None = None
-        target = self._root / CONF_FILE
-        if not target.exists():
-            _write(target, default_conf(node, mtu, families))
+        KeptFile(root_dir / CONF_FILE, log).write_default(default_conf(node, mtu, families))
 
     def install(self, mtu: int) -> None:
         """Overwrite the network configuration, as install-cni does in each new calico-node pod."""
@@ -405,7 +353,13 @@ class CalicoCni:
 
     def connected(self) -> list[str]:
         """Return the IDs of the sandboxes whose ADD has completed."""
-        return [each for each in self._recorded() if (record := self._load(each)) and record.result]
+        found = []
+        for container_id in self._recorded():
+            # ``delete`` and ``collect`` report a damaged record.
+            with contextlib.suppress(CniError):
+                if (record := self._load(container_id)) and record.result:
+                    found.append(container_id)
+        return found
 
     # Files -------------------------------------------------------------------------------------
 
@@ -415,18 +369,22 @@ class CalicoCni:
     def _conf(self) -> CalicoConf:
         path = self._root / CONF_FILE
         try:
-            return CalicoConf.parse(path.read_text(), f"/{CONF_FILE}")
+            return CalicoConf.parse(path.read_text(errors="replace"), f"/{CONF_FILE}")
         except FileNotFoundError:
             raise CniError(NOT_INITIALIZED) from None
 
     def _nodename(self) -> str:
         try:
-            return (self._root / NODENAME_FILE).read_text().strip()
+            name = (self._root / NODENAME_FILE).read_text(errors="replace").strip()
         except FileNotFoundError:
             raise CniError(
                 f"stat /{NODENAME_FILE}: no such file or directory: check that the calico/node "
                 "container is running and has mounted /var/lib/calico/"
             ) from None
+        if name != self._node:
+            # Addresses and endpoints under another name would outlast the file's repair.
+            raise CniError(f"/{NODENAME_FILE} must contain this node's name, {self._node}")
+        return name
 
     def _path(self, container_id: str) -> Path:
         return self._root / _SANDBOXES / f"{container_id}.json"
@@ -464,11 +422,14 @@ class CalicoCni:
 
     def _load(self, container_id: str) -> _Record | None:
         try:
-            document = json.loads(self._path(container_id).read_text())
+            return self._read_record(container_id)
         except FileNotFoundError:
             return None
-        except ValueError as error:
+        except (OSError, PodwireError, *MALFORMED) as error:
             raise CniError(f"{self._path(container_id)}: {error}; remove the file") from None
+
+    def _read_record(self, container_id: str) -> _Record:
+        document = json.loads(self._path(container_id).read_text())
         stored = document.get("result")
         result = None
         if stored:

@@ -391,7 +391,7 @@ class _Confd:
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in mesh.files().items():
             path = directory / name
-            if path.exists() and path.read_text() == text:
+            if path.exists() and path.read_bytes() == text.encode():
                 continue
             replace_file(path, text.encode())
 

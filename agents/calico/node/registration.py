@@ -19,6 +19,7 @@ from podwire.agents.calico.resources.errors import AlreadyExistsError, Datastore
 from podwire.agents.calico.resources.kinds import new_resource, spec_of
 from podwire.agents.kubelet.core.node import node_labels
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -71,7 +72,8 @@ class Registration:
         self._ipam = ipam
         self._address = address
         self._is_due = asyncio.Event()
-        self._is_reboot = (machine.config.root / NODENAME_FILE).exists()
+        self._nodename = KeptFile(machine.config.root / NODENAME_FILE, machine.env.log, 0o644)
+        self._is_reboot = self._nodename.path.exists()
         # In whole seconds, like the timestamps of objects.
         self._booted_at = int(machine.env.clock.time())
 
@@ -146,7 +148,8 @@ class Registration:
 
     async def _register(self, *, is_added: bool = False) -> None:
         facts, rng = self._facts(self._address(), is_added=is_added), self._machine.env.rng
-        await start_node(facts, self._resources, self._ipam, rng, self._config.root)
+        await start_node(facts, self._resources, self._ipam, rng)
+        self._nodename.write(facts.name)
 
     def _facts(self, address: Address, *, is_added: bool) -> NodeFacts:
         config, settings, families = self._config, self._settings, self._settings.ip_families

@@ -10,7 +10,6 @@ import contextlib
 from dataclasses import field
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.calico.cni.core.conf import NODENAME_FILE
 from podwire.agents.calico.ipam.affinity import RETRIES
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
@@ -32,7 +31,6 @@ from podwire.emulator.base.values import value_class
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable, Iterator, Mapping
-    from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
     from podwire.agents.calico.resource_client import ResourceClient
@@ -82,7 +80,7 @@ class NodeFacts:
 
 
 async def start_node(
-    facts: NodeFacts, resources: ResourceClient, ipam: Ipam, rng: random.Random, root_dir: Path
+    facts: NodeFacts, resources: ResourceClient, ipam: Ipam, rng: random.Random
 ) -> Resource:
     """Create missing resources and return the Node; UsageError if another node has the address.
 
@@ -108,9 +106,6 @@ async def start_node(
             await _resolve_conflict(facts, resources, other)
     node = await _ensure_node(facts, resources, nodes)
     await ipam.mark_host(facts.name)
-    path = root_dir / NODENAME_FILE
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
-    path.write_text(facts.name)
     return node
 
 

@@ -23,6 +23,7 @@ from podwire.agents.node.core.annotations import pod_cidr_annotation
 from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import ExhaustedError, UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
 from podwire.emulator.net.faults import FLANNELD
@@ -74,7 +75,6 @@ class FlannelNode(NodeNetwork):
             machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng
         )
         self.plugin = self._pods = SandboxNetwork(self._cni)
-        (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
         network = machine.config.pod_network
         assert isinstance(network, FlannelNetworkSettings)
         self._public_ip = dict(network.public_ips).get(machine.config.name, "")
@@ -92,7 +92,9 @@ class FlannelNode(NodeNetwork):
             raise UsageError(f"{names}: {machine.config.name}: {error}") from None
         if machine.config.era.flannel.has_options_file:
             ip = machine.config.ip if self._choice is None else self._choice.ip
-            (root / OPTIONS_FILE).write_text(_options(machine.config, ip))
+            KeptFile(root / OPTIONS_FILE, machine.env.log, 0o644).write(
+                _options(machine.config, ip)
+            )
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
@@ -159,6 +161,7 @@ class FlannelNode(NodeNetwork):
             self._notes.append(f"Using the cluster's default range {used} for Network {named}")
         config, (path, usual) = self._machine.config, default_conf(legacy=False)
         if CNI_FILE in data and not config.era.cni.has_legacy_config:
+            (config.root / path).parent.mkdir(parents=True, exist_ok=True)
             replace_file(config.root / path, data[CNI_FILE].encode(), mode=0o644)
         elif data.get(CNI_FILE, usual) != usual:
             ignored.append(f"{CNI_FILE} in this era")
@@ -325,9 +328,9 @@ class FlannelNode(NodeNetwork):
             written_at = file.stat().st_mtime_ns
             # All nodes call this often.
             if written_at != self._written_at:
-                text, families = file.read_text(), self._machine.config.families
+                text, families = file.read_text(errors="replace"), self._machine.config.families
                 subnets = (parse_previous_subnet(text, version) for version in families)
-                self._subnets = tuple(str(subnet) for subnet in subnets if subnet)
+                self._subnets = tuple(str(subnet) for subnet in subnets if subnet) or self._subnets
                 self._written_at = written_at
         except OSError:
             pass  # the lease outlives the file

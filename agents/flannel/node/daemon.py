@@ -495,4 +495,4 @@ def _write_atomically(path: str, text: str) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
         replace_file(file, text.encode(), mode=0o644)
     except OSError as error:
-        raise UsageError(f"Failed to write subnet file: {path}: {error.strerror}") from None
+        raise UsageError(f"Failed to write subnet file: {path}: {error.strerror}") from error

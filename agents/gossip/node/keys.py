@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.gossip.core.keyring import KeyRing
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.kept_file import KeptFile
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ class KeyFile:
 
     def __init__(self, path: Path, configured: Sequence[bytes], log: logging.Logger) -> None:
         self._file = KeptFile(path, log)
+        self._log = log
         self._configured = [base64.b64encode(key).decode() for key in configured]
 
     def open(self, rng: random.Random) -> KeyRing:
@@ -41,8 +43,10 @@ class KeyFile:
             kept: dict[str, Any] = json.loads(self._file.path.read_text())
             if kept["configured"] == self._configured:
                 return KeyRing([base64.b64decode(key) for key in kept["keys"]], nonce)
-        except (OSError, ValueError, KeyError, TypeError, UsageError):
+        except FileNotFoundError:
             pass
+        except (OSError, UsageError, *MALFORMED) as error:
+            self._log.warning("ignoring %s: %s", self._file.path, error)
         return KeyRing([base64.b64decode(key) for key in self._configured], nonce)
 
     def save(self, keys: Sequence[bytes]) -> None:

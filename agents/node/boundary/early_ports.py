@@ -11,6 +11,7 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
@@ -46,7 +47,7 @@ class EarlyPorts:
         try:
             ports = json.loads(self._file.path.read_text())
             return tuple(port for port in ports if type(port) is int and 0 < port < 65536)
-        except (OSError, ValueError, TypeError):  # none, or a damaged file
+        except (OSError, *MALFORMED):  # none, or a damaged file
             return ()
 
     def take(self, port: int) -> socket.socket | None:

@@ -131,7 +131,7 @@ class Handlers:
             self._uplink.network.hosts.update(
                 {each.name: [*filter(None, (each.ip, each.ip6))] for each in entries}
             )
-            prepare_laptop(self._config)
+            prepare_laptop(self._config, self._env.log)
             self._uplink.host_ports.set_network_ports([("tcp", PROXY_PORT)])
 
     async def _forget_node(self, call: Call) -> None:

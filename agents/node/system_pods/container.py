@@ -8,6 +8,7 @@ import hashlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.userland.shell.run import base_name
 from podwire.emulator.userland.workloads.context import EXIT_SIGKILL
@@ -93,7 +94,7 @@ class DaemonContainer:
     ) -> int:
         """Run the daemons and their health ``server`` until the container ends.
 
-        A PodwireError from ``configure`` or ``server`` makes the container fail.
+        A PodwireError or OSError from ``configure`` or ``server`` makes the container fail.
         """
         self._current = ctx
         self._set_held(is_held=True)
@@ -101,8 +102,8 @@ class DaemonContainer:
             try:
                 configure()
                 await stack.enter_async_context(server)
-            except PodwireError as error:
-                ctx.print_error(str(error))
+            except (PodwireError, OSError) as error:
+                ctx.print_error(message_on_machine(error, self._programs.root))
                 return EXIT_INVALID
             for unit in self._units:
                 stack.enter_context(self._copying_log(unit, ctx))

@@ -152,7 +152,9 @@ def _list(units: Mapping[str, Unit], patterns: list[str], args: Arguments) -> st
 
 async def _control(unit: Unit, verb: str, change: ChangeFaults) -> None:
     """A stopped unit is a fault of the cluster, so ``podwire status`` and ``heal`` know it."""
-    if unit.state != "active":
+    if unit.failure and verb != "stop":
+        unit.set_failure("")
+    elif unit.state != "active" and not unit.failure:
         if verb != "stop":
             await change(unit.name, (CRASH, STOP, HANG), None)
     elif verb == "stop":
@@ -186,7 +188,8 @@ def _status(ctx: ShellContext, unit: Unit, lines: int) -> str:
     parts = ((age_s // 3600, "h"), (age_s // 60 % 60, "min"), (age_s % 60, "s"))
     age = " ".join([f"{count}{name}" for count, name in parts if count][:2]) or "0s"
     since = f"{utc(unit.since):%a %Y-%m-%d %H:%M:%S} UTC; {age} ago"
-    detail = "Result: signal" if state == "failed" else _SUBSTATES[state]
+    result = "exit-code" if unit.failure else "signal"
+    detail = f"Result: {result}" if state == "failed" else _SUBSTATES[state]
     log = format_entries(ctx, last(unit.journal.entries(), lines))
     return (
         f"{_MARKS[state]} {unit.name}.service\n"

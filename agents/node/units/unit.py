@@ -25,6 +25,8 @@ class Unit:
     def __init__(self, name: str, now: Callable[[], float]) -> None:
         self.name = name
         self.fault: ProcessFault | None = None
+        # The file that has made it exit, with the reason; empty once it starts again.
+        self.failure = ""
         self.gate = Gate()
         self.journal = Journal(now)
         # When it last started or ended.
@@ -60,12 +62,22 @@ class Unit:
 
     def set_fault(self, fault: ProcessFault | None) -> None:
         """Replace the fault."""
-        if fault == self.fault:
-            return
-        self.fault, was_dead = fault, self.gate.is_dead
-        is_dead = fault is not None and fault.kind in (CRASH, STOP)
+        if fault != self.fault:
+            self.set_failure("")
+            self.fault = fault
+            self._update()
+
+    def set_failure(self, failure: str) -> None:
+        """Record why the daemon has exited by itself; an empty text lets it start again."""
+        if failure != self.failure:
+            self.failure = failure
+            self._update()
+
+    def _update(self) -> None:
+        fault, was_dead = self.fault, self.gate.is_dead
+        is_dead = bool(self.failure) or (fault is not None and fault.kind in (CRASH, STOP))
         self.gate.set(
-            is_open=fault is None or fault.kind == SLOW,
+            is_open=not is_dead and (fault is None or fault.kind == SLOW),
             is_dead=is_dead,
             delay_s=0 if fault is None else fault.delay_s,
         )
@@ -83,8 +95,9 @@ class Unit:
         self._notify()
 
     def _end(self, *, is_clean: bool) -> None:
-        killed = f"{self.name}.service: Main process exited, code=killed, status=9/KILL"
-        self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else killed)
+        how = "code=exited, status=1/FAILURE" if self.failure else "code=killed, status=9/KILL"
+        exited = f"{self.name}.service: Main process exited, {how}"
+        self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else exited)
         self.since, self.was_killed = self._now(), not is_clean
         self.gate.discard_held()
         self.on_process(False)

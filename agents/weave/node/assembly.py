@@ -96,6 +96,7 @@ class WeaveNode(NodeNetwork):
         mac = self._name.to_bytes(6, "big")
         self._dataplane = Dataplane(linux, network.pod_cidr, mac, network.mtu)
         self._store = KeptFile(config.root / STORE, env.log)
+        self._conf = KeptFile(config.root / CONF_FILE, env.log, 0o644)
         # Set when the ring or an address has changed; with ``inOrder`` also the topology.
         self._changed = asyncio.Event()
         self._has_run = False
@@ -237,9 +238,7 @@ class WeaveNode(NodeNetwork):
             self._pods.use(self._addresses)
         self._has_run = True
         is_at_barrier = self._machine.env.gathers and not self._connected.is_set()
-        conf = self._machine.config.root / CONF_FILE
-        conf.parent.mkdir(parents=True, exist_ok=True)
-        conf.write_text(CONF)
+        self._conf.write(CONF)
         kubeconfig, servers = self._machine.config.kubeconfig, self._machine.servers
         heard, has_stored_ring = asyncio.Event(), self._allocator.has_ring
         self._allocator.when_heard(heard.set)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.laptop import write_ssh_key
-from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.cli.virtual_shell.commands import podwire_command
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.userland.shell.commands.kubectl import kubectl
@@ -64,7 +64,7 @@ async def run_shells(
     while True:
         node, terminal.stdin = host.node, Pipe()
         _write_kubeconfig(host)
-        write_ssh_key(host.config)
+        write_ssh_key(host.config, host.node.env.log)
         context = node.shell(
             stdin=terminal.stdin.reader,
             stdout=terminal,
@@ -92,8 +92,7 @@ async def run_shells(
 def _write_kubeconfig(host: NodeHost) -> None:
     path, source = host.config.root / KUBECONFIG, host.config.admin_kubeconfig
     if source is not None and not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(path, source.read_bytes())
+        KeptFile(path, host.node.env.log).write_default(source.read_text())
 
 
 class _Host:

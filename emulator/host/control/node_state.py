@@ -331,6 +331,8 @@ class DaemonFault(TypedDict):
     # "stopped", "crashed", "hung", "slow", or "no-pod" if its DaemonSet has no running pod here.
     state: str
     delay_s: float
+    # The file that has made it exit, with the reason.
+    failure: NotRequired[str]
 
 
 class ImpairedLink(TypedDict):

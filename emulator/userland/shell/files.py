@@ -151,7 +151,7 @@ class MemoryFiles:
         """
         for volume, path, _ in self._mounts.values():
             made = ""
-            for part in () if volume.is_from_api else path.strip("/").split("/"):
+            for part in () if volume.is_from_api else filter(None, path.split("/")):
                 made += f"/{part}"
                 if not volume.exists(made):
                     volume.make_dir(made)

@@ -40,12 +40,12 @@ async def run_etcdctl(endpoint: str, *words: str) -> str:
 
 
 @etcdctl
-async def test_etcdctl_shows_the_keys_calico_shows(tmp_path: Path) -> None:
+async def test_etcdctl_shows_the_keys_calico_shows() -> None:
     async with memory_etcd() as server, EtcdClient([server.endpoint]) as client:
         store, clock, rng = EtcdDatastore(client), real_clock(), random.Random(1)
         ipam, resources = Ipam(store, clock), ResourceClient(store, clock, rng)
         for name, address in (("kube-0", "10.10.68.222/20"), ("kube-1", "10.10.95.205/20")):
-            await start_node(NodeFacts(name, address), resources, ipam, rng, tmp_path / name)
+            await start_node(NodeFacts(name, address), resources, ipam, rng)
             tunnel = {"node": name, "type": "ipipTunnelAddress"}
             await ipam.auto_assign(
                 AssignRequest(

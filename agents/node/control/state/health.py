@@ -32,6 +32,8 @@ def daemon_faults(services: Services) -> list[DaemonFault]:
             state = "slow" if unit.gate.is_open else "hung"
         delay_s = 0.0 if unit.fault is None else unit.fault.delay_s
         found.append({"daemon": name, "state": state, "delay_s": delay_s})
+        if unit.failure:
+            found[-1]["failure"] = unit.failure
     return found
 
 

@@ -96,7 +96,7 @@ def parse_stored(text: str, peer: int | None, addresses: AddressRange) -> Stored
             NodeId(*map(int, content["voter"])),
             None if content["vote"] is None else _claims(*content["vote"]),
         )
-    except (ValueError, TypeError, KeyError, AttributeError, UsageError) as error:
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError, UsageError) as error:
         raise UsageError(f"damaged: {type(error).__name__}: {error}") from None
     if peer not in (None, stored.ring.peer):
         raise UsageError(f"it belongs to another peer, {format_name(stored.ring.peer)}")

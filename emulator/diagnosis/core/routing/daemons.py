@@ -50,7 +50,7 @@ class _Fault(NamedTuple):
     state: str
     delay_s: float
     is_on_router: bool
-    # Only in the state "no-pod": the setting that is responsible, if it is known, and the remedy.
+    # Unless it was injected: the setting or file that is responsible, if known, and the remedy.
     setting: str = ""
     remedy: str = ""
 
@@ -69,6 +69,9 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
 
 def _fault_of(evidence: Evidence, name: str, report: DaemonFault) -> _Fault:
     fault = _Fault(report["daemon"], report["state"], report["delay_s"], is_router(evidence, name))
+    if failure := report.get("failure"):
+        remedy = f"Repair or remove that file; {fault.daemon} then restarts by itself."
+        return fault._replace(setting=f"it cannot use {failure}", remedy=remedy)
     if fault.state != "no-pod":
         return fault
     if is_unregistered(evidence, name):

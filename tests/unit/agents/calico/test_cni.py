@@ -99,7 +99,9 @@ class Node:
 
     async def start(self, **facts: Any) -> None:
         node = NodeFacts("kube-1", "10.10.95.205/20", **facts)
-        await start_node(node, self.resources, self.cluster.ipam, random.Random(3), self.root)
+        await start_node(node, self.resources, self.cluster.ipam, random.Random(3))
+        (self.root / NODENAME_FILE).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / NODENAME_FILE).write_text(node.name)
 
     async def tunnel(self) -> None:
         addresses = TunnelAddresses(
@@ -490,7 +492,7 @@ async def test_the_first_start_creates_the_cluster_resources_once(node: Node) ->
 async def test_two_nodes_with_one_address_are_rejected(node: Node) -> None:
     facts = NodeFacts("kube-2", "10.10.95.205/20")
     with pytest.raises(UsageError) as caught:
-        await start_node(facts, node.resources, node.cluster.ipam, random.Random(1), node.root)
+        await start_node(facts, node.resources, node.cluster.ipam, random.Random(1))
     assert str(caught.value) == (
         "Calico node 'kube-1' is already using the IPv4 address 10.10.95.205."
     )

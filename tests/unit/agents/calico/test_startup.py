@@ -19,17 +19,15 @@ from podwire.emulator.base.clock import Clock
 from tests.support.networks.calico_memory import MemoryDatastore
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from podwire.agents.calico.store.datastore import Snapshot
 
 
-async def test_kube_controllers_have_nothing_to_add_to_a_new_node(tmp_path: Path) -> None:
+async def test_kube_controllers_have_nothing_to_add_to_a_new_node() -> None:
     store, clock = MemoryDatastore(), Clock(lambda: 0.0, 1_525_874_322.0)
     labels = node_labels("kube-0", {"rack": "1"})
     resources = ResourceClient(store, clock, random.Random(1))
     facts = NodeFacts("kube-0", "10.10.68.222/20", labels=labels)
-    await start_node(facts, resources, Ipam(store, clock), random.Random(1), tmp_path)
+    await start_node(facts, resources, Ipam(store, clock), random.Random(1))
     theirs = dict(labels)
     node = {"metadata": {"name": "kube-0", "labels": theirs}}
     snapshot = await store.read(Query("/calico/resources/", prefix=True))
@@ -50,7 +48,7 @@ class CountingDatastore(MemoryDatastore):
         return await super().read(*queries)
 
 
-async def test_a_node_starts_with_few_reads_and_ignores_other_nodes(tmp_path: Path) -> None:
+async def test_a_node_starts_with_few_reads_and_ignores_other_nodes() -> None:
     store, clock, rng = CountingDatastore(), Clock(lambda: 0.0, 1_525_874_322.0), random.Random(1)
     resources, ipam, log = (
         ResourceClient(store, clock, rng),
@@ -58,9 +56,9 @@ async def test_a_node_starts_with_few_reads_and_ignores_other_nodes(tmp_path: Pa
         logging.getLogger(),
     )
     # Its key starts with that of node-1.
-    await start_node(NodeFacts("node-10", "10.0.0.10/24"), resources, ipam, rng, tmp_path)
+    await start_node(NodeFacts("node-10", "10.0.0.10/24"), resources, ipam, rng)
     store.reads = 0
-    await start_node(NodeFacts("node-1", "10.0.0.1/24"), resources, ipam, rng, tmp_path)
+    await start_node(NodeFacts("node-1", "10.0.0.1/24"), resources, ipam, rng)
     assert store.reads == 1
     changes = asyncio.Queue[str]()
     tunnels = TunnelAddresses(

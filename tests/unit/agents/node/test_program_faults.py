@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.sim.world import World
 
+DISK = Path("/disks/node-1")
 DOWN = ProcessFault(CRASH, "node-1", KUBE_PROXY)
 SLOW = ProcessFault("slow", "node-1", KUBE_PROXY, 2)
 
@@ -42,7 +44,7 @@ def test_a_program_runs_unless_it_is_down_or_slow() -> None:
     program, told = Program(), list[str]()
 
     async def scenario(_: World) -> None:
-        faults = ProgramFaults("node-1", float)
+        faults = ProgramFaults("node-1", float, DISK)
         running = asyncio.create_task(faults.run(KUBE_PROXY, program, told.append))
         for at_s, cuts in ((1, [DOWN]), (2, []), (3, [SLOW]), (8, [])):
             await asyncio.sleep(at_s - asyncio.get_running_loop().time())
@@ -63,7 +65,7 @@ def test_an_error_in_the_program_is_propagated() -> None:
         raise LookupError("no rules")
 
     async def scenario(_: World) -> None:
-        await ProgramFaults("node-1", float).run(KUBE_PROXY, fail, print)
+        await ProgramFaults("node-1", float, DISK).run(KUBE_PROXY, fail, print)
 
     with pytest.raises(LookupError, match="no rules"):
         simulate(scenario)

@@ -6,14 +6,15 @@ import errno
 import logging
 from typing import TYPE_CHECKING
 
+import pytest
+
 from podwire.emulator.base.files import kept_file
 from podwire.emulator.base.files.kept_file import KeptFile
+from podwire.emulator.net.sim.world import simulate
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import pytest
 
 
 async def test_the_newest_text_is_kept_when_a_full_disk_has_space_again(
@@ -24,7 +25,7 @@ async def test_the_newest_text_is_kept_when_a_full_disk_has_space_again(
     file.write("1")
     tries = []
 
-    def full(path: Path, data: bytes) -> None:
+    def full(path: Path, data: bytes, mode: int) -> None:
         tries.append(data)
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -39,3 +40,21 @@ async def test_the_newest_text_is_kept_when_a_full_disk_has_space_again(
     assert tries[2:] == [b"3"] * (len(tries) - 2)
     (said,) = caplog.messages
     assert said == f"cannot write {path}: No space left on device; retrying"
+
+
+@pytest.mark.parametrize("users_text", [None, "mine"])
+def test_a_delayed_default_never_replaces_the_users_file(
+    tmp_path: Path, users_text: str | None
+) -> None:
+    path = tmp_path / "hosts"
+    path.mkdir()
+
+    async def scenario(_: object) -> None:
+        KeptFile(path, logging.getLogger("node")).write_default("default")
+        path.rmdir()
+        if users_text is not None:
+            path.write_text(users_text)
+        await asyncio.sleep(2 * kept_file.RETRY_S)
+
+    simulate(scenario)
+    assert path.read_text() == (users_text or "default")
