@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import task_order
+
 if TYPE_CHECKING:
     import socket
     from collections.abc import Awaitable, Coroutine
@@ -62,7 +64,7 @@ async def run_until_set(
     finally:
         running.cancel()
         waiting.cancel()
-        await asyncio.gather(running, waiting, return_exceptions=True)
+        await task_order.join(running, waiting)
 
 
 async def until_readable(descriptor: int | socket.socket) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base import task_order
 from podwire.emulator.cluster.client.program_pods import ready_addresses
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
@@ -48,7 +49,7 @@ async def _run_concurrently(waits: Sequence[Coroutine[Any, Any, object]], return
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await task_order.join(*tasks)
     for task in tasks:
         if task in done:
             task.result()

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import reason_of
@@ -118,7 +119,7 @@ class Channel:
         self._closed = True
         if self._dialing is not None:
             self._dialing.cancel()
-            await asyncio.gather(self._dialing, return_exceptions=True)
+            await task_order.join(self._dialing)
         for connection in self._draining:
             connection.close()
         if self._connection is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.open_files import soft_limit
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.net.addr import join_host_port
@@ -203,7 +204,7 @@ class EtcdServer:
         for task in (self._keepalive_task, self._member_task):
             if task is not None:
                 task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
+                await task_order.join(task)
         # Abort connections whose last bytes could not be sent immediately.
         await asyncio.sleep(0)
         for connection in list(self.connections):

@@ -14,7 +14,7 @@ from podwire.agents.bird.core.events import ProtocolLogged, Traced
 from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
-from podwire.emulator.base import linux
+from podwire.emulator.base import linux, task_order
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import BACKLOG
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
@@ -101,7 +101,7 @@ class BirdControl:
             # Sessions end as if their clients had disconnected: their tasks are the server's own.
             for _, writer in self._sessions.values():
                 writer.transport.abort()
-            await asyncio.gather(*self._sessions, return_exceptions=True)
+            await task_order.join(*self._sessions)
 
     def configure(self, config: SpeakerConfig) -> None:
         """Apply another configuration."""

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.store.datastore import Query
+from podwire.emulator.base import task_order
 from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.notices import level_of
 from podwire.etcd.client import CompactedError, EtcdError, list_and_watch
@@ -140,7 +141,7 @@ class Mirror:
         finally:
             for watch in watches:
                 watch.cancel()
-            await asyncio.gather(*watches, return_exceptions=True)
+            await task_order.join(*watches)
 
     async def _follow(self, prefixes: tuple[str, ...], start: int) -> None:
         following = self._datastore.watch(_common(prefixes), from_revision=start, only=prefixes)

@@ -1,53 +1,31 @@
-"""Makes tasks run in the same order in every version of Python.
+"""Extends the portable order of ``base/task_order.py`` to asyncio's own functions.
 
-A session that a browser's Python has recorded must replay under the one that a teacher has.  Any
-difference in the order of two requests changes the random numbers after it, such as the name of a
-pod, and a command with the old name then fails.  The versions differ in these places:
+A session that a browser's Python has recorded must replay under the one that a teacher has.  No
+user's Python code runs in a session, so these functions can change for all callers:
 
-- Since 3.12, aiohttp starts its tasks eagerly.  Here it never does.
-- Before 3.12, ``asyncio.wait_for`` runs its argument in a task of its own.  Here it never does.
+- ``asyncio.wait_for`` becomes the portable one.
 - Since 3.12, ``asyncio.gather`` takes a finished future's result immediately.  Here it gets none.
 """
 
 from __future__ import annotations
 
 import asyncio
-import importlib
-import sys
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.task_order import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-T = TypeVar("T")
-
-_EAGER_MODULES: Final = ("client_reqrep", "client_ws", "connector", "web_protocol", "web_ws")
-
-
-class _OldestSys:
-    """The module ``sys``, with the last version that has no eager tasks."""
-
-    version_info = (3, 11, 0)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(sys, name)
-
-
-async def _wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
-    async with asyncio.timeout(timeout):
-        return await awaitable
-
 
 def _gather(*awaitables: Awaitable[Any], return_exceptions: bool = False) -> asyncio.Future[Any]:
     pending = (
-        _wait_for(each, None) if asyncio.isfuture(each) and each.done() else each
+        wait_for(each, None) if asyncio.isfuture(each) and each.done() else each
         for each in awaitables
     )
     return asyncio.tasks.gather(*pending, return_exceptions=return_exceptions)
 
 
 def install() -> None:
-    """Change asyncio and aiohttp, in an interpreter that runs nothing but sessions."""
-    for name in _EAGER_MODULES:
-        vars(importlib.import_module(f"aiohttp.{name}"))["sys"] = _OldestSys()
-    vars(asyncio).update(wait_for=_wait_for, gather=_gather)
+    """Change asyncio, in an interpreter that runs nothing but sessions."""
+    vars(asyncio).update(wait_for=wait_for, gather=_gather)

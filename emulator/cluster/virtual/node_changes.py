@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.components.nodes import node_configs, nodes_of
 from podwire.emulator.cluster.supervisor.node_changes import STOP_GRACE_S, NodeChanges
@@ -36,7 +37,7 @@ class HostChanges(NodeChanges):
         """Abandon the removals that are in progress."""
         for task in self._leaving:
             task.cancel()
-        await asyncio.gather(*self._leaving, return_exceptions=True)
+        await task_order.join(*self._leaving)
 
     def _reconfigure(self) -> dict[str, NodeConfig]:
         """Let each machine use the current plan at its next start, as a restarted process does."""

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgpack
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame, too_long
 from podwire.emulator.base.errors import PeerError, PodwireError, UsageError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -120,7 +121,7 @@ class ControlServer:
         # In a browser, the map's calls run on a loop of their own.
         loop = asyncio.get_running_loop()
         own = [task for task in self._connections if task.get_loop() is loop]
-        await asyncio.gather(*own, return_exceptions=True)
+        await task_order.join(*own)
 
     async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve a connection, also one that another listener has accepted."""
@@ -231,7 +232,7 @@ class ControlClient:
             self._writer.close()
         if self._reader_task is not None:
             self._reader_task.cancel()
-            await asyncio.gather(self._reader_task, return_exceptions=True)
+            await task_order.join(self._reader_task)
         if self._writer is not None:
             with contextlib.suppress(ConnectionError):
                 await self._writer.wait_closed()
@@ -297,7 +298,7 @@ class ControlClient:
         finally:
             if feeder is not None:
                 feeder.cancel()
-                await asyncio.gather(feeder, return_exceptions=True)
+                await task_order.join(feeder)
             del self._waiting[number]
             if not finished:
                 self._send({"id": number, "cancel": True})

@@ -14,6 +14,7 @@ import socket
 import struct
 from typing import TYPE_CHECKING, Final, cast
 
+from podwire.emulator.base import task_order
 from podwire.emulator.net.aio.stack_transport import StackTransport
 
 if TYPE_CHECKING:
@@ -245,6 +246,6 @@ async def join(one: Stream, other: Stream) -> None:
     finally:
         for copy in copies:
             copy.cancel()
-        await asyncio.gather(*copies, return_exceptions=True)
+        await task_order.join(*copies)
         for end in (writer, far_writer):
             end.close()

@@ -7,6 +7,8 @@ import contextvars
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base import task_order
+
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
@@ -68,7 +70,7 @@ class SimHost:
 
     async def until_stopped(self) -> None:
         """Wait until the cancelled tasks have finished."""
-        await asyncio.gather(*self._cancelled, return_exceptions=True)
+        await task_order.join(*self._cancelled)
         self._cancelled = []
 
     async def crash(self) -> None:

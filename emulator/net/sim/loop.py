@@ -9,7 +9,8 @@ Three things that make asyncio's order vary are removed:
 - ``TaskGroup`` and ``asyncio.wait`` keep tasks in sets, so tasks hash by their number;
 - task names count per process, so they are given per loop.
 
-``call_at_instant`` runs a callback ahead of all others; see ``instants``.
+``call_at_instant`` runs a callback ahead of all others; see ``instants``.  The base class removes
+the differences between versions of Python.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 from podwire.emulator.base import linux, sharing
 from podwire.emulator.base.cpython import collector
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.task_order import PortableOrderLoop
 from podwire.emulator.net.aio.asyncio_network import start_tls
 from podwire.emulator.net.sim.host import current_host
 from podwire.emulator.net.sim.instants import Instants
@@ -136,7 +138,7 @@ def _unsupported(what: str) -> Any:
     return reject
 
 
-class SimLoop(asyncio.SelectorEventLoop):
+class SimLoop(PortableOrderLoop):
     """Runs a simulated world; ``fabric`` is its network, set by the world."""
 
     def __init__(self) -> None:

@@ -1,7 +1,8 @@
 """Every attribute of the interpreter or of a library that Podwire replaces, and why.
 
 A key is the dotted name of a module or class, a colon, and the names of attributes.  Documented
-extension points (import and audit hooks, the log record factory) are not patches.
+extension points (import and audit hooks, the log record factory) are not patches.  The one patch
+that applies to the cluster instead of served code is in ``base/task_order.py``.
 
 The table does not grow: ``Cluster.run`` is the answer to further differences from a process.
 """

@@ -70,6 +70,7 @@ class RepeatedTest(Protocol):
     replayed: ReplayFile | None
     cluster_seed: int
     start_date: str | None
+    portable_order: bool
     limit_s: int | None
 
 
@@ -261,6 +262,7 @@ def replay_of_run(
         jitter_us=plan.jitter_us,
         callback_jitter=plan.callback_jitter,
         start_date=None if test is None else test.start_date,
+        portable_order=test is None or test.portable_order,
         podwire=podwire_version(),
         failure=failure,
         chaos=plan.scopes[block].arguments if block < len(plan.scopes) else None,

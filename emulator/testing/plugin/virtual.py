@@ -52,9 +52,10 @@ class VirtualTest:
         self.limit_s: int | None = settings.options.get("time_limit")
         self.summary = ""
         self.plan = ChaosPlan()
-        # A replay file can replace the marker's seed and start date.
+        # A replay file can replace the marker's seed and start date, and the order of tasks.
         self.cluster_seed = settings.seed
         self.start_date: str | None = settings.options.get("start_date")
+        self.portable_order = True
         # Whether runs start as those of a search do, and fail with the errors of served code.
         self.is_searched = settings.is_repeated
         self.on_schedule: ScheduleHook | None = None
@@ -122,7 +123,9 @@ class VirtualTest:
     @contextlib.contextmanager
     def start(self) -> Generator[Simulation]:
         """Step 1: create the loop and start the cluster.  Both end with the block."""
-        with Simulation(self.cluster_seed, self.start_date) as simulation:
+        with Simulation(
+            self.cluster_seed, self.start_date, portable_order=self.portable_order
+        ) as simulation:
             if self.cluster is None:
                 yield simulation
                 return

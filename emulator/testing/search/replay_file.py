@@ -2,8 +2,8 @@
 
 The file is YAML::
 
-    version: 5
-    podwire: "0.4.0"
+    version: 6
+    podwire: "0.6.0"
     test: "test_shop.py::test_payment"
     seed: 1866238003
     failure:
@@ -24,7 +24,8 @@ All earlier versions are still read.  Version 1 was a schedule with all other va
 Version 2 had neither ``setup_seed`` nor ``jitter_us``, whose absence has the meaning of that
 version.  Version 3 lacked ``podwire``, ``failure``, ``chaos``, ``pod_nodes`` and ``anchors``,
 which are then unknown.  Version 4 lacked ``start_date`` and ``callback_jitter``.  The latter is
-true by default, and false in all earlier versions, whose runs thus keep their timing.
+true by default, and false in all earlier versions, whose runs thus keep their timing.  The same
+holds for ``portable_order``, which version 5 lacked.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ from podwire.emulator.testing.start_date import normalized_date
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
-VERSION: Final = 5
+VERSION: Final = 6
 # The fields that have a single value, with their types.
 _FIELDS: Final = {
     "podwire": str,
@@ -66,6 +67,8 @@ _FIELDS: Final = {
     "jitter_us": int,
     "start_date": str,
 }
+# The changes of timing, each with the first version in which it is on by default.
+_SWITCHES: Final = {"callback_jitter": 5, "portable_order": 6}
 # The fields that are mappings.
 _MAPPINGS: Final = ("failure", "chaos", "pod_nodes")
 _FAILURE_FIELDS: Final = {"type": str, "file": str, "line": int, "function": str, "code": str}
@@ -109,6 +112,8 @@ class Replay(NamedTuple):
     start_date: str | None = None
     # Whether the random delays of this run and of nearby ones include callbacks.
     callback_jitter: bool = True
+    # Whether the order of the cluster's tasks is the same in every version of Python.
+    portable_order: bool = True
 
     def text(self) -> str:
         """Return the contents of the file."""
@@ -117,8 +122,7 @@ class Replay(NamedTuple):
             value = getattr(self, name)
             if value is not None:
                 lines.append(f"{name}: {inline_yaml(value)}")
-        if not self.callback_jitter:
-            lines.append("callback_jitter: false")
+        lines += [f"{name}: false" for name in _SWITCHES if not getattr(self, name)]
         if self.failure is not None:
             lines.append("failure:")
             for name, value in self.failure._asdict().items():
@@ -195,13 +199,14 @@ def read_replay(path: str) -> Replay:
         block_steps = _steps([*entries.values()], block=block_number - 1)
         for number, step in zip(entries, block_steps, strict=True):
             steps.append(step._replace(anchor=anchors.get(number)))
+    version = fields.get("version", 1)
     return Replay(
         tuple(steps),
         **{name: fields.get(name) for name in _FIELDS},
         failure=_failure(fields["failure"]) if "failure" in fields else None,
         chaos=_arguments(fields["chaos"]) if "chaos" in fields else None,
         pod_nodes=_pod_nodes(fields.get("pod_nodes", {})),
-        callback_jitter=fields.get("callback_jitter", fields.get("version", 1) >= 5),
+        **{name: fields.get(name, version >= first) for name, first in _SWITCHES.items()},
     )
 
 
@@ -212,12 +217,12 @@ def _documents(text: str) -> list[Any]:
 
 def _check_keys(fields: dict[str, Any]) -> None:
     """Raise UsageError for an unknown version, and for an unknown or missing field."""
-    if fields.get("version", VERSION) not in (2, 3, 4, VERSION):
+    if fields.get("version", VERSION) not in range(2, VERSION + 1):
         raise UsageError(
             f"version: expected {VERSION}, got {fields['version']!r}; upgrade Podwire if a newer "
             "release wrote the file"
         )
-    _check_known(fields, ("version", *_FIELDS, "callback_jitter", *_MAPPINGS, "faults", "anchors"))
+    _check_known(fields, ("version", *_FIELDS, *_SWITCHES, *_MAPPINGS, "faults", "anchors"))
     for name in _REQUIRED:
         if name not in fields:
             raise UsageError(f"the field {name!r} is missing")
@@ -225,7 +230,7 @@ def _check_keys(fields: dict[str, Any]) -> None:
 
 def _check_values(fields: dict[str, Any]) -> None:
     """Raise UsageError for a field of the wrong type, or out of its range."""
-    _check_types(fields, {**_FIELDS, "callback_jitter": bool})
+    _check_types(fields, {**_FIELDS, **dict.fromkeys(_SWITCHES, bool)})
     if "start_date" in fields:
         normalized_date(fields["start_date"])
     for name in _MAPPINGS:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import task_order
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.testing.instances.freezer import can_hold
 from podwire.emulator.testing.instances.ownership import OlderObjects
@@ -104,7 +105,7 @@ class Replicas:
     async def _close(self) -> None:
         for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await task_order.join(*self._tasks)
         async with contextlib.AsyncExitStack() as stack:
             for uid in self._by_uid:
                 stack.push_async_callback(self._remove, uid)

@@ -54,6 +54,12 @@ class ThreadedLoop(SimLoop):
     threads: Threads
     descriptors: Descriptors
     _chosen_executor: ThreadPoolExecutor | None = None
+    # False for a replay file that was recorded in the order of its Python.
+    portable_order = True
+
+    def uses_portable_order(self) -> bool:
+        """Served code must behave as it does in production, with its version of Python."""
+        return self.portable_order and instance_on(self) is None
 
     def set_default_executor(self, executor: Executor) -> None:
         if not isinstance(executor, ThreadPoolExecutor):
@@ -80,7 +86,13 @@ class Simulation:
     Between calls of ``run``, nothing runs and the clocks are real, so the process may fork.
     """
 
-    def __init__(self, seed: int, start_date: datetime.date | str | None = None) -> None:
+    def __init__(
+        self,
+        seed: int,
+        start_date: datetime.date | str | None = None,
+        *,
+        portable_order: bool = True,
+    ) -> None:
         epoch_s = EPOCH_S if start_date is None else unix_time(start_date)
         with contextlib.ExitStack() as patches:
             patches.enter_context(clocks.installed())
@@ -88,6 +100,7 @@ class Simulation:
                 patches.enter_context(module.PATCHES.installed())
             self.until_closed = patches.pop_all()
         self.loop = ThreadedLoop()
+        self.loop.portable_order = portable_order
         self.world = World(self.loop, seed, epoch_s)
         self.ticking_dates = TickingDates(self.world.clock)
         self.loop.after_advancing(self.ticking_dates.advance)

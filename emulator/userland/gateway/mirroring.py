@@ -12,7 +12,7 @@ import functools
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base import linux
+from podwire.emulator.base import linux, task_order
 from podwire.emulator.kube.gateway.support import CONNECT_TIMEOUT_S
 from podwire.emulator.userland.gateway.core import READ_TIMEOUT_S, copy_headers
 from podwire.emulator.userland.shell.http import (
@@ -88,7 +88,7 @@ class Mirroring:
         """Abandon the copies in progress."""
         for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await task_order.join(*self._tasks)
 
     def _forget(self, service: str, size: int, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)

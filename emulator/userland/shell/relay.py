@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import task_order
 from podwire.emulator.userland.shell.context import READ_BYTES
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class Relay:
         finally:
             for task in self._tasks:
                 task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await task_order.join(*self._tasks)
         return status
 
     async def _take(self, item: ExecOutput, status: int) -> int:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.agents.node.control.programs.host_containers import Keeper
+from podwire.emulator.base import task_order
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux.core.remedies import explain
@@ -191,4 +192,4 @@ async def _is_gone_first(
         host_ns.on_gone.discard(on_gone)
         gone.cancel()
         left.cancel()
-        await asyncio.gather(gone, left, return_exceptions=True)
+        await task_order.join(gone, left)

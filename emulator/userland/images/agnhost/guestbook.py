@@ -7,6 +7,7 @@ import json
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from podwire.emulator.base import task_order
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
@@ -60,7 +61,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
     finally:
         serving.cancel()
         following.cancel()
-        await asyncio.gather(serving, following, return_exceptions=True)
+        await task_order.join(serving, following)
 
 
 class _Guestbook:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.base.http_head import to_bytes
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
@@ -269,4 +270,4 @@ async def kuard(ctx: ContainerContext, version: str) -> int:
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await task_order.join(*tasks)

@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base import linux
+from podwire.emulator.base import linux, task_order
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import Pipe
@@ -131,7 +131,7 @@ async def until_interrupted(shell: Interpreter, work: Awaitable[object]) -> int:
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await task_order.join(*tasks)
 
 
 def _writes(tree: AndOr) -> bool:

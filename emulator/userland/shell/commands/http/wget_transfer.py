@@ -6,6 +6,7 @@ import asyncio
 import posixpath
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.http_head import WHITESPACE, head_lines, to_bytes
 from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
@@ -138,7 +139,8 @@ async def save(
     size = 0
     try:
         parts = exchange.body(method, head)
-        while part := await asyncio.wait_for(anext(parts, b""), options.timeout_s or GNU_TIMEOUT_S):
+        timeout_s = options.timeout_s or GNU_TIMEOUT_S
+        while part := await task_order.wait_for(anext(parts, b""), timeout_s):
             size += len(part)
             if name == "-":
                 ctx.stdout.write(part)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
+from podwire.emulator.base import task_order
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.base.task_groups import start_if_open
@@ -114,7 +115,7 @@ async def _carry(
                 await _receive(kube, port, socket, writer)
             finally:
                 sending.cancel()
-                await asyncio.gather(sending, return_exceptions=True)
+                await task_order.join(sending)
     except (aiohttp.ClientError, OSError) as error:
         kube.ctx.err(f"error: lost connection to pod: {error}\n")
     finally:

@@ -1,0 +1,86 @@
+"""Makes a simulated cluster's tasks run in the same order in every version of Python.
+
+Any difference in the order of two requests changes the random numbers after it, such as the name of
+a pod or the packets that a link loses.  The versions differ in these places:
+
+- Since 3.12, aiohttp starts its tasks eagerly.  In the portable order, it never does.
+- Before 3.12, ``asyncio.wait_for`` runs its argument in a task of its own.  The cluster's code
+  calls this module's ``wait_for``, which in the portable order never does.
+- Since 3.12, ``asyncio.gather`` returns immediately if all of its tasks have finished.  Where they
+  may have, the cluster's code calls ``join``, which in the portable order lets other tasks run.
+
+The running loop decides which code gets the portable order.  All other code, and every other kind
+of loop, keeps the behavior of its Python.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import importlib
+import sys
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+if TYPE_CHECKING:
+    import selectors
+    from collections.abc import Awaitable
+
+T = TypeVar("T")
+
+# These compare ``sys.version_info`` whenever they start a task; aiohttp has no setting for it.
+_EAGER_MODULES: Final = ("client_reqrep", "client_ws", "connector", "web_protocol", "web_ws")
+_LAST_WITHOUT_EAGER_TASKS: Final = (3, 11, 0)
+
+
+class PortableOrderLoop(asyncio.SelectorEventLoop):
+    """A loop whose order of tasks does not depend on the version of Python."""
+
+    def __init__(self, selector: selectors.BaseSelector) -> None:
+        super().__init__(selector)
+        if sys.version_info >= (3, 12):
+            _adapt_aiohttp()
+
+    def uses_portable_order(self) -> bool:
+        """Return whether the calling code gets the portable order."""
+        return True
+
+
+async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
+    """Like ``asyncio.wait_for``, for code that may run in a simulated cluster."""
+    if not _is_portable():
+        return await asyncio.tasks.wait_for(awaitable, timeout)
+    async with asyncio.timeout(timeout):
+        return await awaitable
+
+
+async def join(*tasks: asyncio.Future[Any]) -> None:
+    """Wait until the tasks have finished, and discard their results and exceptions."""
+    finished = asyncio.gather(*tasks, return_exceptions=True)
+    if tasks and finished.done() and _is_portable():
+        # Python 3.11 takes one iteration for the tasks' callbacks, and one to wake the caller.
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+    await finished
+
+
+def _is_portable() -> bool:
+    loop = asyncio._get_running_loop()
+    return isinstance(loop, PortableOrderLoop) and loop.uses_portable_order()
+
+
+class _SysOfAiohttp:
+    """The module ``sys``, which in the portable order has a version without eager tasks."""
+
+    @property
+    def version_info(self) -> tuple[object, ...]:
+        return _LAST_WITHOUT_EAGER_TASKS if _is_portable() else sys.version_info
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(sys, name)
+
+
+@functools.cache
+def _adapt_aiohttp() -> None:
+    """This is never undone, because it has no effect outside a ``PortableOrderLoop``."""
+    for name in _EAGER_MODULES:
+        vars(importlib.import_module(f"aiohttp.{name}"))["sys"] = _SysOfAiohttp()
