@@ -1,4 +1,4 @@
-"""Takes the Date header of responses from the server's clock; aiohttp would use the host's."""
+"""Sets the headers Date and Server, for which aiohttp would use the host's clock and versions."""
 
 from __future__ import annotations
 
@@ -14,26 +14,29 @@ if TYPE_CHECKING:
 
     Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
+# As long as aiohttp's default, so that the packets of recorded runs keep their sizes.
+_SERVER: Final = "podwire-kube-apiserver/1.0"
 _NOW: Final[ContextVar[Callable[[], float]]] = ContextVar("now")
 
 
 def dated(handler: Handler, now: Callable[[], float]) -> Handler:
-    """Wrap a handler.  A handler that sends its own headers must call ``set_date`` first."""
+    """Wrap a handler.  A handler that sends its own headers calls ``set_headers`` first."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         _NOW.set(now)
         response = await handler(request)
         if not response.prepared:
-            set_date(response)
+            set_headers(response)
         return response
 
     return handle
 
 
-def set_date(response: web.StreamResponse) -> None:
-    """Add the header to a response of a ``dated`` handler, unless it has one."""
+def set_headers(response: web.StreamResponse) -> None:
+    """Add the headers that a response of a ``dated`` handler lacks."""
     if (now := _NOW.get(None)) is not None:
         response.headers.setdefault("Date", _format(int(now())))
+        response.headers.setdefault("Server", _SERVER)
 
 
 @functools.lru_cache(maxsize=1)

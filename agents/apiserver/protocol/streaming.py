@@ -15,7 +15,7 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
-from podwire.agents.apiserver.protocol.dates import set_date
+from podwire.agents.apiserver.protocol.dates import set_headers
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.net.addr import is_loopback, parse_address
@@ -45,7 +45,7 @@ async def stream(
         return await _over_websocket(request, produce, is_text=media != "text/plain")
     response = web.StreamResponse(headers={"Cache-Control": "no-cache, private"})
     response.headers["Content-Type"] = media
-    set_date(response)
+    set_headers(response)
     response.enable_chunked_encoding()
     with contextlib.suppress(ConnectionError):
         await response.prepare(request)
