@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
     from tests.routing_judge.results import Result
 
+# A worker that starts in another way cannot import the functions of a package's ``__main__``.
+FORKING = multiprocessing.get_context("fork")
+
 
 def _seeds(text: str) -> Sequence[int]:
     first, colon, last = text.partition(":")
@@ -59,9 +62,7 @@ def main() -> int:
     args, results = _arguments(), []
     with contextlib.ExitStack() as stack:
         stack.enter_context(contextlib.suppress(KeyboardInterrupt))
-        run_all = (
-            stack.enter_context(multiprocessing.Pool(args.jobs)).imap if args.jobs > 1 else map
-        )
+        run_all = stack.enter_context(FORKING.Pool(args.jobs)).imap if args.jobs > 1 else map
         for result in run_all(functools.partial(_run, args), args.seeds):
             results.append(result)
             if result.failures or args.verbose:

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 PROGRAM: Final = "python -m tests.torture.soak"
 # New objects between two garbage collections; the default spends much time on live clusters.
 GC_THRESHOLD: Final = 200_000
+# A worker that starts in another way cannot import the functions of a package's ``__main__``.
+FORKING = multiprocessing.get_context("fork")
 
 
 def _seeds(text: str) -> Sequence[int]:
@@ -83,7 +85,7 @@ def main() -> int:
     with contextlib.ExitStack() as stack:
         run_all = map
         if args.jobs > 1:
-            run_all = stack.enter_context(multiprocessing.Pool(args.jobs)).imap_unordered
+            run_all = stack.enter_context(FORKING.Pool(args.jobs)).imap_unordered
         for has_failed, report in run_all(functools.partial(_run, args), cases):
             failures += has_failed
             print(report, flush=True)
