@@ -13,6 +13,11 @@ if TYPE_CHECKING:
 MALFORMED: Final = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 
+def is_host_limit(error: OSError) -> bool:
+    """Return whether the host has run out of something, so that no file is to blame."""
+    return linux.errno_of(error) in (linux.ENOSPC, linux.EDQUOT, linux.EMFILE, linux.ENFILE)
+
+
 def file_problem(error: BaseException, root: Path) -> str | None:
     """Return ``PATH: REASON`` if a file below ``root`` has caused an error, and otherwise None.
 
@@ -21,7 +26,7 @@ def file_problem(error: BaseException, root: Path) -> str | None:
     if isinstance(error, BaseExceptionGroup):
         problems = [file_problem(each, root) for each in error.exceptions]
         return problems[0] if all(problems) else None
-    if isinstance(error, OSError):
+    if isinstance(error, OSError) and not is_host_limit(error):
         # A failed rename has the temporary file first.
         path = str(error.filename2 or error.filename)
         if path.startswith(f"{root}/"):

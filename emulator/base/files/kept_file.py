@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.files.disk_errors import is_host_limit
 from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
@@ -30,7 +31,10 @@ class KeptFile:
         self._write(text, replaces=True)
 
     def write_default(self, text: str) -> None:
-        """Like ``write``, unless the file exists: the user may have edited it."""
+        """Like ``write``, unless the file exists: the user may have edited it.
+
+        Raises OSError if the host's disk is full, so that a new machine does not start incomplete.
+        """
         self._write(text, replaces=False)
 
     def _write(self, text: str, *, replaces: bool) -> None:
@@ -44,6 +48,8 @@ class KeptFile:
                 replace_file(self.path, text.encode(), self._mode)
         except OSError as error:
             if not is_known:
+                if not replaces and is_host_limit(error):
+                    raise
                 why = linux.reason(error)
                 self._log.error("cannot write %s: %s; retrying", self.path, why)
             again = self.write if replaces else self.write_default
