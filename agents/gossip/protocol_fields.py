@@ -57,6 +57,10 @@ DESCRIPTIONS: Final[Mapping[str, str]] = {
         "`podwire` forwards updates immediately and routes around broken links. `memberlist` "
         "behaves like HashiCorp's library, without these additions."
     ),
+    "flapHoldDown": (
+        "How long paths avoid a link that has failed repeatedly, after its last outage. With `0`, "
+        "they use it whenever it works. It needs the behavior `podwire`."
+    ),
 }
 
 
@@ -85,7 +89,13 @@ def read_settings(fields: Fields, profile: GossipSettings) -> GossipSettings:
         ),
         gossip_to_dead_s=_duration(fields, "gossipToDeadTime", profile.gossip_to_dead_s, 0.0),
         extensions=fields.choice("behavior", "podwire", ("podwire", "memberlist")) == "podwire",
+        flap_hold_down_s=_duration(fields, "flapHoldDown", profile.flap_hold_down_s, 0.0),
     )
+    if settings.flap_hold_down_s != profile.flap_hold_down_s and not settings.extensions:
+        raise UsageError(
+            f"{fields.path('flapHoldDown')}: has no effect with the behavior memberlist, which "
+            "does not route around links; remove one of the two fields"
+        )
     _check_probe_timeout(fields, settings)
     return _with_lifeguard(fields.mapping("lifeguard"), settings)
 

@@ -36,6 +36,8 @@ class GossipSettings:
     buddy_system: bool = True
     # False gives memberlist's behavior, without any of Podwire's additions and without detours.
     extensions: bool = True
+    # Paths avoid a flapping link for this long after its last outage; 0 disables that.
+    flap_hold_down_s: float = 22.0
 
     def transmit_limit(self, members: int) -> int:
         """How often a message is sent."""

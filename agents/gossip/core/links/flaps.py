@@ -2,7 +2,7 @@
 
 A link that works again after a failure is used immediately, but is on *probation*.  If it fails
 during that time, it is *flapping*: it is advertised as lossy, which leaves it usable as the only
-path.  After a hold-down time it gets another probation, and is forgotten if it passes that.
+path.  This *hold-down* ends with another probation, and the link is forgotten if it passes that.
 
 A long outage takes the link down.  To find the short ones, a link on probation is watched (see
 ``outages``), but only if pods have been using it: idle links cost no pings.
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 # Long enough to notice the next failure of a link that works for 10 s at a time.
 PROBATION_S: Final = 12.0
-HOLD_DOWN_S: Final = 10.0
 # Pod traffic reveals a longer outage without a watch.
 SHORT_OUTAGE_S: Final = 3.0
 # A link that stays down for longer was broken rather than flapping, and starts afresh.
@@ -179,10 +178,13 @@ class FlapDamper:
         return history
 
     def _hold_down(self, address: int, now: float) -> None:
+        if not self._policy.hold_down_s:
+            self._drop_history(address)
+            return
         history = self._histories[address]
         self.has_changes = self.has_changes or not history.is_flapping
         history.evidence, history.needs_watch = _Evidence.REPEATED_OUTAGES, True
-        history.probation_at = now + HOLD_DOWN_S
+        history.probation_at = now + (self._policy.hold_down_s - PROBATION_S)
         self._end_watch(address)
 
     def _drop_history(self, address: int) -> None:

@@ -75,17 +75,20 @@ class LinkPolicy:
     """What the links of one node share.
 
     ``patience`` multiplies the timeouts on a busy host.  ``clean_answers`` is how many
-    answers in a row prove that a link is not lossy.
+    answers in a row prove that a link is not lossy.  ``hold_down_s`` is how long paths avoid a
+    flapping link.
     """
 
     timeout_s: float
     patience: float = 1.0
     clean_answers: int = 0
+    hold_down_s: float = 0.0
 
     @classmethod
     def of(cls, settings: GossipSettings) -> LinkPolicy:
         """Return the policy that follows from the protocol's timers."""
-        return cls(max(MIN_TIMEOUT_S, TIMEOUT_FACTOR * settings.probe_timeout_s))
+        timeout_s = max(MIN_TIMEOUT_S, TIMEOUT_FACTOR * settings.probe_timeout_s)
+        return cls(timeout_s, hold_down_s=settings.flap_hold_down_s)
 
     @property
     def retry_s(self) -> float:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
 from podwire.agents.gossip.node.keys import KeyFile, generated_key
@@ -75,6 +76,10 @@ def test_absent_fields_keep_the_values_of_the_profile(profile: str) -> None:
     assert overridden == replace(PROFILES[profile], gossip_members=9)
 
 
+def test_the_hold_down_reaches_the_links() -> None:
+    assert LinkPolicy.of(read("flapHoldDown: 1m").settings).hold_down_s == 60
+
+
 def test_the_smallest_suspicion_multiplier_expects_no_confirmation() -> None:
     settings = read("suspicionMultiplier: 1").settings
     assert settings.suspicion_s(5, settings.expected_confirmations(5), 0) == 1.0
@@ -87,6 +92,7 @@ def test_the_smallest_suspicion_multiplier_expects_no_confirmation() -> None:
         ("encryption: [5]", r"network\.encryption: expected"),
         ("encryption: []", r"network\.encryption: the list is empty"),
         ("profile: slow", r"network\.profile: 'slow' is not one of lan, wan, local, fast"),
+        ("behavior: memberlist, flapHoldDown: 5s", r"network\.flapHoldDown: has no effect"),
         ("serf: maybe", r"network\.serf: expected true or false"),
         ("probeInterval: 2", r"network\.probeInterval: 2 is not a duration: the unit is missing"),
         ("probeTimeout: 0.5", r"network\.probeTimeout: .* the unit is missing, as in 0\.5s"),

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.gossip.core.links.flaps import HOLD_DOWN_S, MAX_WATCHES, PROBATION_S
+from podwire.agents.gossip.core.links.flaps import MAX_WATCHES, PROBATION_S
 from tests.support.networks.gossip_links import Neighborhood
-from tests.support.networks.gossip_values import node
+from tests.support.networks.gossip_values import LAN, node
+
+UNTIL_PROBATION_S = LAN.flap_hold_down_s - PROBATION_S
 
 
 def advertised_outage(near: Neighborhood, seconds: float = 5.0) -> None:
@@ -55,6 +57,27 @@ def test_a_link_is_flapping_after_a_second_outage_within_its_probation(
     assert near.flaps.flapping_links() == flapping
 
 
+@pytest.mark.parametrize("hold_down_s", [4, 60])
+def test_the_hold_down_has_the_configured_length(hold_down_s: float) -> None:
+    near = Neighborhood()
+    near.policy.hold_down_s = hold_down_s
+    advertised_outage(near)
+    advertised_outage(near)
+    near.run(hold_down_s - 2)
+    assert near.flaps.flapping_links() == {2}
+    near.run(2.5)
+    assert not near.flaps.flapping_links()
+
+
+def test_without_a_hold_down_no_link_is_ever_advertised_as_flapping() -> None:
+    near = watched()
+    near.policy.hold_down_s = 0
+    short_outage(near)
+    advertised_outage(near)
+    advertised_outage(near)
+    assert not near.flaps.has_changes
+
+
 def test_repeated_partitions_make_no_link_flapping() -> None:
     near = Neighborhood(3, node(3, down=[2]))
     for _ in range(3):
@@ -76,7 +99,7 @@ def test_an_idle_link_is_released_without_any_ping() -> None:
     advertised_outage(near)
     advertised_outage(near)
     near.pinged()
-    near.run(HOLD_DOWN_S + PROBATION_S)
+    near.run(LAN.flap_hold_down_s)
     assert (near.pinged(), near.flaps.flapping_links()) == ([], set())
 
 
@@ -131,7 +154,7 @@ def test_a_link_without_an_outage_is_watched_only_while_pods_use_it() -> None:
 def test_a_flapping_link_is_watched_although_pods_avoid_it() -> None:
     near = watched()
     short_outage(near)
-    near.run(HOLD_DOWN_S)
+    near.run(UNTIL_PROBATION_S)
     near.pinged()
     near.run(1)
     assert near.pinged()
@@ -159,7 +182,7 @@ def test_an_unadvertised_outage_keeps_a_link_flapping() -> None:
     near = Neighborhood()
     advertised_outage(near)
     advertised_outage(near)
-    near.run(HOLD_DOWN_S)
+    near.run(UNTIL_PROBATION_S)
     near.cut(2)
     near.run(5)
     near.silent.clear()
