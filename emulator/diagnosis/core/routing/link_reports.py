@@ -145,6 +145,8 @@ def _obstacles(reports: Sequence[_Report], evidence: Evidence) -> Iterator[Obsta
 def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
     """Return the finding for the reports of one problem."""
     links = _links(reports)
+    # Such a link works at the moment: during an outage, it is reported as down.
+    is_flapping = reports[0].problem == _FLAPPING
     if reports[0].problem == _NO_FORWARDING:
         # The subject is the relay, and not the node that reports it.
         node, peer = min((report.peer, report.node) for report in reports)
@@ -154,8 +156,7 @@ def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
         # The subject stays the same when the other end reports the link too.
         node, peer = links[0]
         consequence = _consequence(reports[0].problem, links, evidence)
-        is_flapping = reports[0].problem == _FLAPPING
-        condition = "has been stable for half a minute" if is_flapping else "is probed again"
+        condition = "has passed its hold-down (flapHoldDown)" if is_flapping else "is probed again"
         remedy = (
             f"If the link was just repaired, wait until it {condition}; otherwise check the "
             "firewalls and routes of both ends: "
@@ -171,7 +172,7 @@ def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
         remedy=remedy,
         peer=peer if len(links) == 1 else "",
     )
-    return replace(finding, effects=tuple(detours.examples(evidence, links)))
+    return replace(finding, effects=tuple(detours.examples(evidence, links)), is_note=is_flapping)
 
 
 def _links(reports: Sequence[_Report]) -> list[Link]:

@@ -64,6 +64,12 @@ def test_links_with_one_problem_share_a_finding(problem: str, one: str, several:
     assert (finding.node, finding.peer) == ("node-0", "")
 
 
+@pytest.mark.parametrize("problem", ["flapping", "down", "lossy", "no-tunnel", "no-forwarding"])
+def test_only_a_link_that_works_again_is_a_note(problem: str) -> None:
+    (found,) = report(problem, "01", hops="012")
+    assert found.finding.is_note == (problem == "flapping")
+
+
 def test_a_blocked_tunnel_breaks_only_the_traffic_of_pods() -> None:
     (found,) = report("no-tunnel", "01")
     assert found.breaks == Breaks.PODS
