@@ -72,6 +72,8 @@ class ContainerLog:
         self._grown: asyncio.Event | None = None
         self._partial = {"stdout": b"", "stderr": b""}
         self.closed = False
+        # The Unix time of the last output, even if that has not finished a line.
+        self.appended_at = 0.0
 
     @classmethod
     def ended(cls, path: str, clock: Clock) -> ContainerLog:
@@ -88,8 +90,9 @@ class ContainerLog:
 
     def append(self, stream: str, data: bytes) -> None:
         """Write the complete lines; keep an unfinished one until the rest of it arrives."""
+        self.appended_at = self._clock.time()
         if data.find(b"\n") == len(data) - 1 >= 0 and not self._partial[stream]:
-            self._write(f"{stamp(self._clock.time())} {stream} F ".encode() + data)
+            self._write(f"{stamp(self.appended_at)} {stream} F ".encode() + data)
             return
         *lines, rest = (self._partial[stream] + data).split(b"\n")
         entries = [self._entry(stream, line) for line in lines]

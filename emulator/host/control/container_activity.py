@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 
 class FailedCall(TypedDict):
@@ -36,5 +36,7 @@ class ContainerActivity(TypedDict):
     # Of the run that has exited, or else of the current one; "" if that has printed nothing.
     last_line: str
     last_line_age_s: float
+    # Of any output, also an indented or unfinished line; nodes of 0.5.0 do not report it.
+    output_age_s: NotRequired[float]
     # Newest first.
     failed_calls: list[FailedCall]

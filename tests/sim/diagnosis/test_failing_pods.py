@@ -77,7 +77,7 @@ async def test_each_kind_of_failure_leads_to_its_cause(podwire_cluster: Cluster)
     assert "because its connection to lookup:80 fails" in cause
 
 
-async def test_incidental_calls_are_not_blamed(podwire_cluster: Cluster) -> None:
+async def test_incidental_calls_and_long_work_are_not_blamed(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     report = "curl -sS http://metrics/"
@@ -90,12 +90,18 @@ async def test_incidental_calls_are_not_blamed(podwire_cluster: Cluster) -> None
             *app("probe", f"({until(report)}) & {SERVE}", readinessProbe=wrong_probe),
             *app("slow", init="nslookup peers; echo migrating; sleep 999"),
             peers,
+            *app("busy", init="for step in $(seq 20); do printf .; sleep 30; done"),
+            *app("patient", init=until("nc -z -w 1 busy 80")),
         ]
     )
     await asyncio.sleep(40)
     assert {each.subject.name for each in await cluster.diagnose()} == {"crash", "probe"}
     await asyncio.sleep(90)
-    found = {each.kind: each for each in await cluster.diagnose()}
+    findings = await cluster.diagnose(notes=True)
+    (note,) = (each for each in findings if each.is_note)
+    assert (note.kind, note.subject.name) == ("pod-starting", "busy")
+    assert note.effects[0].startswith("Pod patient is waiting")
+    found = {each.kind: each for each in findings if each is not note}
     assert set(found) == {"pod-crash", "pod-probe", "pod-stuck"}
     assert all(HEDGE in each.cause for each in found.values())
     assert r'last log line is "bad \"MODE\"\x1b[2J000' in found["pod-crash"].cause

@@ -50,6 +50,7 @@ def container_activities(services: Services, now: float) -> list[ContainerActivi
                     "exit_age_s": now - ended.finished_at if ended else None,
                     "last_line": line,
                     "last_line_age_s": now - written_at,
+                    "output_age_s": now - (log.appended_at if log else 0.0),
                     "failed_calls": calls[:MAX_FAILED_CALLS],
                 }
             )

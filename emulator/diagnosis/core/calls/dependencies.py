@@ -244,7 +244,8 @@ def with_explanations(
 ) -> list[Finding]:
     """Return the findings of ``diagnose``, in which failing pods are effects of their causes.
 
-    A pod that has no finding is added only if it waits for something that will not pass.
+    A pod that has no finding is added only if it waits for something that will not pass.  One
+    that only waits long for the start of another pod is a note.
     """
     result = []
     for finding in findings:
@@ -258,7 +259,11 @@ def with_explanations(
         # Different missing names can have the same advice as their remedy.
         alike = [each for each in result if each.kind != root.kind or each.subject == root.subject]
         known = same_fault(root, alike if root.depth is Depth.SERVICE else result)
-        merged = explanation.finding if known is None or known.is_note else known
+        is_note = finding.kind == FindingKind.POD_STUCK and root.kind == FindingKind.POD_STARTING
+        if known is None or (known.is_note and not is_note):
+            merged = replace(explanation.finding, is_note=is_note)
+        else:
+            merged = known
         added = [f"{effect}." for effect in effects if as_clause(effect) not in merged.cause]
         effects = tuple(dict.fromkeys((*merged.effects, *added, *finding.effects)))
         result = [each for each in result if each is not known]

@@ -15,11 +15,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.model.families import version_of
 from podwire.emulator.diagnosis.core.services.activity import (
+    TOLERANCE_S,
     activity_of,
     failed_calls,
     failing_container,
     is_loopback,
     may_listen,
+    persists,
 )
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.pods import is_ready
@@ -30,12 +32,8 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.host.control.container_activity import ContainerActivity, FailedCall
 
-# A resolver repeats a query once by itself, and a loop more often.
-MIN_REPETITIONS: Final = 3
 # One probe can coincide with a call by chance.
 MIN_FAILED_PROBES: Final = 2
-# Events that are this close belong together.
-TOLERANCE_S: Final = 5.0
 # The default of glibc and musl.
 RESOLVER_TIMEOUT_S: Final = 5.0
 # A loop can give up, or be killed, at the end of a pause.
@@ -72,7 +70,7 @@ def is_needed(call: FailedCall, pod: Object, evidence: Evidence) -> bool:
     if is_true(pod, "Initialized") and may_listen(pod, container, evidence):
         return False
     is_logged_in_step = container["last_line_age_s"] <= _longest_pause_s(call)
-    is_occupied = _persists(call) and not _has_rival(call, calls, among_probes=False)
+    is_occupied = persists(call) and not _has_rival(call, calls, among_probes=False)
     return is_occupied and (is_reported or is_logged_in_step)
 
 
@@ -96,15 +94,6 @@ def _longest_pause_s(call: FailedCall) -> float:
     return 2 * (call["first_age_s"] - call["last_age_s"]) / call["failures"] + TOLERANCE_S
 
 
-def _persists(call: FailedCall) -> bool:
-    """Return whether a program still waits for a call, or still repeats it."""
-    if call["is_pending"] and call["first_age_s"] >= TOLERANCE_S:
-        return True
-    # With an exponential backoff, a pause is as long as all earlier ones together.
-    is_recent = call["last_age_s"] <= call["first_age_s"] / 2 + TOLERANCE_S
-    return call["failures"] >= MIN_REPETITIONS and is_recent
-
-
 def _purpose(call: FailedCall) -> tuple[str, int, str]:
     return call["name"], call["port"], call["address"]
 
@@ -117,7 +106,7 @@ def _has_rival(call: FailedCall, calls: list[FailedCall], *, among_probes: bool)
         is_same = (other["name"], other["port"]) == (call["name"], call["port"]) and is_in_turn
         if is_same or other["last_age_s"] > call["first_age_s"]:
             continue
-        if other["failed_probes"] >= call["failed_probes"] if among_probes else _persists(other):
+        if other["failed_probes"] >= call["failed_probes"] if among_probes else persists(other):
             return True
     return False
 

@@ -16,6 +16,10 @@ if TYPE_CHECKING:
 
 # A pod that stayed ready for this long after a failed call did not need it.
 MAX_REACTION_S: Final = 60.0
+# A resolver repeats a query once by itself, and a loop more often.
+MIN_REPETITIONS: Final = 3
+# Events that are this close belong together.
+TOLERANCE_S: Final = 5.0
 
 
 def activity_of(pod: Object, container: str, evidence: Evidence) -> ContainerActivity | None:
@@ -72,6 +76,15 @@ def failed_calls(pod: Object, evidence: Evidence) -> list[FailedCall]:
     oldest_s = max(changed_s, container["exit_age_s"] or 0.0) + MAX_REACTION_S
     recent = [call for call in container["failed_calls"] if call["last_age_s"] <= oldest_s]
     return [call for call in recent if not _is_self_check(call, pod)]
+
+
+def persists(call: FailedCall) -> bool:
+    """Return whether a program still waits for a call, or still repeats it."""
+    if call["is_pending"] and call["first_age_s"] >= TOLERANCE_S:
+        return True
+    # With an exponential backoff, a pause is as long as all earlier ones together.
+    is_recent = call["last_age_s"] <= call["first_age_s"] / 2 + TOLERANCE_S
+    return call["failures"] >= MIN_REPETITIONS and is_recent
 
 
 def is_loopback(call: FailedCall) -> bool:

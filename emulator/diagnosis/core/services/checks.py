@@ -16,7 +16,12 @@ from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.images import check_stand_ins
 from podwire.emulator.diagnosis.core.services.ingress_backends import backend_mismatch
 from podwire.emulator.diagnosis.core.services.ingresses import class_problem
-from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_overdue, why_not_ready
+from podwire.emulator.diagnosis.core.services.pods import (
+    TRANSIENT,
+    is_overdue,
+    is_stuck,
+    why_not_ready,
+)
 from podwire.emulator.diagnosis.core.services.proxy_pods import is_needed
 from podwire.emulator.diagnosis.core.services.standby import may_be_standby
 from podwire.emulator.diagnosis.core.services.target_ports import port_problem
@@ -65,7 +70,7 @@ def check(evidence: Evidence) -> list[Finding]:
     ]
     distinct: dict[tuple[FindingKind, Subject], Finding] = {}
     for finding in problems:
-        if finding.kind in _NOT_REPORTED:
+        if finding.kind in _NOT_REPORTED and not finding.is_note:
             continue
         key = (finding.kind, finding.subject)
         # An idle workload can be a note for one Service, and a finding for another.
@@ -128,13 +133,16 @@ def _check_pods(evidence: Evidence) -> Iterator[Finding]:
         if finding.kind == FindingKind.POD_PROBE and may_be_standby(pod, evidence):
             cause = f"{finding.cause}; it may be a stand-by, since its Service has other endpoints"
             finding = replace(finding, cause=cause, is_note=True)
+        if finding.kind == FindingKind.POD_STARTING and is_overdue(pod, evidence):
+            cause = f"{finding.cause}; it has taken minutes, but its output shows progress"
+            finding = replace(finding, cause=cause, is_note=True)
         yield finding
 
 
 def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
     """Return whether a pod's probes may fail only because its server has not started yet."""
     statuses = items(pod, "status", "containerStatuses")
-    if not statuses or not all(map(_is_in_first_run, statuses)) or is_overdue(pod, evidence):
+    if not statuses or not all(map(_is_in_first_run, statuses)) or is_stuck(pod, evidence):
         return False
     # ``started`` is false until the startup probe succeeds, whose failures are expected.
     if not all(status.get("started", True) for status in statuses):

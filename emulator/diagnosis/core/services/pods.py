@@ -18,6 +18,7 @@ from podwire.emulator.diagnosis.core.services.containers import (
     container_problem,
     container_statuses,
 )
+from podwire.emulator.diagnosis.core.services.progress import MAX_START_S, is_working
 from podwire.emulator.diagnosis.core.views.objects import (
     condition,
     kubectl,
@@ -37,8 +38,6 @@ if TYPE_CHECKING:
 TRANSIENT: Final = frozenset(
     (FindingKind.POD_STARTING, FindingKind.POD_TERMINATING, FindingKind.POD_FINISHED)
 )
-# A start that makes no progress for this long is a fault.
-MAX_START_S: Final = 120.0
 
 
 def is_ready(pod: Object) -> bool:
@@ -65,15 +64,20 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
         or _closed_readiness_gate(pod)
         or _still_starting(pod)
     )
-    if problem.kind == FindingKind.POD_STARTING and is_overdue(pod, evidence):
+    if problem.kind == FindingKind.POD_STARTING and is_stuck(pod, evidence):
         problem = _stuck(pod, problem)
     cause = f"Pod {label(pod)} {problem.predicate}"
     about = subject("Pod", pod)
     return Finding(problem.kind, Depth.WORKLOAD, cause, problem.remedy, about, node=node)
 
 
+def is_stuck(pod: Object, evidence: Evidence) -> bool:
+    """Return whether neither a pod's status nor its container has shown progress for minutes."""
+    return is_overdue(pod, evidence) and not is_working(pod, evidence)
+
+
 def is_overdue(pod: Object, evidence: Evidence) -> bool:
-    """Return whether a pod's start has made no progress for minutes, beyond its probes' delays."""
+    """Return whether a pod's status has not advanced for minutes, beyond its probes' delays."""
     node = evidence.get("Node", pod["spec"].get("nodeName", "")) or {}
     conditions = [condition(node, "Ready"), *items(pod, "status", "conditions")]
     times = [each.get("lastTransitionTime") for each in conditions]

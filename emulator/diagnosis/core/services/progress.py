@@ -1,0 +1,47 @@
+"""Distinguishes a container that is busy with a long start from one that is stuck.
+
+A pod's status is the same for a database migration and for an endless wait, so the container's
+behavior decides: one that works keeps writing output, and is not retrying anything.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.services.activity import (
+    failed_calls,
+    failing_container,
+    may_listen,
+    persists,
+)
+from podwire.emulator.kube.apimachinery.objects import is_true
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.model.evidence import Evidence, Object
+
+# A start that makes no progress for this long is a fault.
+MAX_START_S: Final = 120.0
+# What retry loops print.  One that waits for a file or an HTTP status has no failed call.
+_RETRYING: Final = re.compile(
+    r"\b(a?wait(ing)?|retry(ing)?|attempt|again|sleeping|unavailable|unreachable|refused|denied"
+    r"|not (yet|ready|found|available|up)|no such|cannot|can't|could not|unable to|timed out"
+    r"|(?<!\d )(error|failed)(?![:=] ?0\b)|100% packet loss)\b",
+    re.IGNORECASE,
+)
+
+
+def is_working(pod: Object, evidence: Evidence) -> bool:
+    """Return whether the container for which a pod waits shows that it makes progress."""
+    container = failing_container(pod, evidence)
+    if container is None:
+        return False
+    if is_true(pod, "Initialized") and may_listen(pod, container, evidence):
+        # The output of a server may only be the log of its failing probes.
+        return False
+    if container.get("output_age_s", container["last_line_age_s"]) > MAX_START_S:
+        return False
+    is_line_recent = container["last_line_age_s"] <= MAX_START_S
+    if is_line_recent and _RETRYING.search(container["last_line"]):
+        return False
+    return not any(map(persists, failed_calls(pod, evidence)))
