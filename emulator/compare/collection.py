@@ -57,6 +57,8 @@ class Collection(Generic[J, R]):
 
     def run(self, run_all: Callable[[Sequence[J]], Generator[tuple[int, R | Failure]]]) -> None:
         """Run the jobs until all have ended, or until Ctrl-C."""
+        if warning := self._file.method_warning(adds_rows=bool(self._jobs)):
+            _report(f"podwire: warning: {warning}")
         self._open_journal()
         total, began = len(self._jobs), time.monotonic()
         pending = [position for position in range(total) if position not in self.by_position]

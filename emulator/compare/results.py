@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.compare.methods import METHOD
 from podwire.emulator.compare.scenario import METRICS
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class Figure(NamedTuple):
     samples: int
     missed: int
     limit: float
+    method: int = METHOD
 
 
 # By setting, then by the name of the figure, then by network.

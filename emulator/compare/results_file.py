@@ -21,6 +21,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.directory_lock import directory_locked
 from podwire.emulator.base.files.output_file import names_descriptor, write_output_file
 from podwire.emulator.base.files.textfile import decode_text, read_bytes
+from podwire.emulator.compare.methods import mixing_warning
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -39,6 +40,8 @@ class Format(Generic[R, T]):
     merge: Callable[[T, T], T]
     from_csv: Callable[[str], T]
     to_csv: Callable[[T], str]
+    # The measurement method of each row.
+    methods: Callable[[T], list[int]]
     # Convert one run to a JSON value, and back.
     to_journal: Callable[[R], Any]
     from_journal: Callable[[Any], R]
@@ -90,6 +93,11 @@ class ResultsFile(Generic[R, T]):
             if not os.path.exists(name) or read_bytes(name) != source:
                 return name
         return ""
+
+    def method_warning(self, *, adds_rows: bool) -> str:
+        """Return a warning if the file has or gets rows of several methods, or ""."""
+        warning = mixing_warning(self._kind.methods(self._initial), adds_rows=adds_rows)
+        return f"--csv: {self.path}: {warning}" if warning else ""
 
     def save(self, runs: Sequence[R]) -> None:
         """Merge all runs of this command into the file as it is now; raises PodwireError."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.tables import aligned
+from podwire.emulator.compare.methods import METHOD_COLUMN, UNRECORDED
 from podwire.emulator.compare.results import Figure, Run, Setting, by_setting
 from podwire.emulator.compare.results_file import Format
 from podwire.emulator.compare.scenario import METRICS
@@ -33,7 +34,7 @@ CSV_COLUMNS: Final = (
     "missed",
     "limit",
 )
-# The last column of a file that has results on racks.
+# A further column of a file that has results on racks.
 RACKS: Final = "racks"
 _TEXT_COLUMNS: Final = {"network", "measured_with", "figure", "unit"}
 
@@ -82,7 +83,7 @@ def from_csv(text: str) -> Table:
     """Read what ``to_csv`` wrote; raises UsageError."""
     table: Table = {}
     sheet = Sheet(text)
-    if problem := sheet.mismatch(CSV_COLUMNS, [RACKS]):
+    if problem := sheet.mismatch(CSV_COLUMNS, [RACKS, METHOD_COLUMN]):
         raise UsageError(f"not a CSV file of podwire compare without a topology: {problem}")
     for number, line in sheet.rows(numeric={*sheet.columns} - _TEXT_COLUMNS):
         try:
@@ -96,6 +97,7 @@ def from_csv(text: str) -> Table:
                 int(line["samples"]),
                 int(line["missed"]),
                 float(line["limit"] or "inf"),
+                int(line.get(METHOD_COLUMN) or UNRECORDED),
             )
         except (ValueError, TypeError) as error:
             raise UsageError(f"line {number} is not a valid result: {error}") from None
@@ -117,16 +119,24 @@ def merge(old: Table, new: Table) -> Table:
     return merged
 
 
+def _methods(table: Table) -> list[int]:
+    rows = [row for by_name in table.values() for row in by_name.values()]
+    return [figure.method for row in rows for figure in row.values()]
+
+
 def to_csv(table: Table) -> str:
     """A line for each figure; an empty cell is a value that was missed, or no limit."""
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
     extra = [RACKS] if any(setting.racks for setting in table) else []
+    if any(_methods(table)):
+        extra.append(METHOD_COLUMN)
     writer.writerow((*CSV_COLUMNS, *extra))
     for setting, rows in table.items():
         for name, row in rows.items():
             for network, figure in row.items():
                 numbers = (figure.median, figure.p99, figure.highest)
+                optional = {RACKS: setting.racks, METHOD_COLUMN: figure.method or ""}
                 writer.writerow(
                     (
                         network,
@@ -139,7 +149,7 @@ def to_csv(table: Table) -> str:
                         figure.samples,
                         figure.missed,
                         "" if math.isinf(figure.limit) else f"{figure.limit:g}",
-                        *(setting.racks for _ in extra),
+                        *(optional[column] for column in extra),
                     )
                 )
     return out.getvalue()
@@ -150,6 +160,7 @@ FORMAT: Final[Format[Run, Table]] = Format(
     merge=merge,
     from_csv=from_csv,
     to_csv=to_csv,
+    methods=_methods,
     to_journal=vars,
     from_journal=lambda saved: Run(**{**saved, "setting": Setting(*saved["setting"])}),
 )

@@ -8,6 +8,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.compare.methods import METHOD_COLUMN, UNRECORDED
 from podwire.emulator.compare.results_file import Format
 from podwire.emulator.compare.spreadsheet import Sheet
 from podwire.emulator.compare.sweeps import PATH
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 _PARAMETERS: Final = Condition._fields[: Condition._fields.index("fields")]
 # A column for each field of ``network`` follows these.
 COLUMNS: Final = (*_PARAMETERS, "seed", "links", *METRICS)
-# The last columns, only in a file that has runs with a schedule.
+# Further columns, only in a file that has runs with a schedule.
 SCHEDULE_COLUMNS: Final = ("schedule", "timeline")
 _TEXT_COLUMNS: Final = {"topology", "measured_with", "network"}
 # A spreadsheet evaluates a cell that begins with one of these, unless an apostrophe precedes it.
@@ -46,6 +47,8 @@ def to_csv(results: Sequence[Result]) -> str:
     columns = [*COLUMNS, *(FIELD_PREFIX + path for path in paths)]
     if any(each.condition.schedule for each in results):
         columns += SCHEDULE_COLUMNS
+    if any(each.method for each in results):
+        columns.append(METHOD_COLUMN)
     writer = csv.DictWriter(out, columns, lineterminator="\n")
     writer.writeheader()
     for result in results:
@@ -54,6 +57,8 @@ def to_csv(results: Sequence[Result]) -> str:
         row |= {name: f"{value:.6g}" for name, value in result.values.items() if value < math.inf}
         if result.timeline:
             row["timeline"] = " ".join("{:g}s/{:g}/{:g}".format(*each) for each in result.timeline)
+        if result.method:
+            row[METHOD_COLUMN] = str(result.method)
         writer.writerow(row)
     return out.getvalue()
 
@@ -67,13 +72,13 @@ def from_csv(text: str) -> list[Result]:
     """Read what ``to_csv`` wrote; raises UsageError."""
     sheet = Sheet(text)
     fields = [*filter(_is_field, sheet.columns)]
-    if problem := sheet.mismatch(COLUMNS, [*fields, *SCHEDULE_COLUMNS]):
+    if problem := sheet.mismatch(COLUMNS, [*fields, *SCHEDULE_COLUMNS, METHOD_COLUMN]):
         raise UsageError(
             f"not a CSV file of podwire compare --topology: {problem}; use another file for these "
             "results"
         )
     results = []
-    for number, row in sheet.rows(numeric={*COLUMNS} - _TEXT_COLUMNS):
+    for number, row in sheet.rows(numeric={*COLUMNS, METHOD_COLUMN} - _TEXT_COLUMNS):
         try:
             results.append(_result(row, fields))
         except ValueError as error:
@@ -112,7 +117,8 @@ def _result(row: Mapping[str, str], field_columns: Sequence[str]) -> Result:
     )
     values = {"recovery_s": math.inf} | {name: number(name) for name in METRICS if row[name]}
     timeline = tuple(sorted(map(_sample, text("timeline").split())))
-    return Result(condition, int(row["seed"]), int(row["links"]), values, timeline)
+    method = int(row.get(METHOD_COLUMN) or UNRECORDED)
+    return Result(condition, int(row["seed"]), int(row["links"]), values, timeline, method)
 
 
 def _sample(word: str) -> Sample:
@@ -136,6 +142,7 @@ FORMAT: Final[Format[Result, list[Result]]] = Format(
     merge=merge,
     from_csv=from_csv,
     to_csv=to_csv,
+    methods=lambda results: [each.method for each in results],
     to_journal=list,
     from_journal=_from_journal,
 )

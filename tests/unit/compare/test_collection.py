@@ -170,3 +170,37 @@ def test_a_reformatted_value_duplicates_no_run(given: str, saved: str, tmp_path:
         for value in (saved, given)
     )
     assert merge(old, new[:1]) == new
+
+
+@pytest.mark.usefixtures("runner")
+@pytest.mark.parametrize("command", [SCENARIO, RING])
+@pytest.mark.parametrize(
+    ("column", "cell", "origin"),
+    [("", "", "without a recorded method"), (",method", ",1", "of method 1")],
+)
+def test_a_warning_precedes_the_mixing_of_two_methods(
+    command: list[str],
+    column: str,
+    cell: str,
+    origin: str,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    file = tmp_path / "r.csv"
+    charts = "--runs=0", f"--charts={tmp_path}"
+
+    def first_message(*options: str) -> str:
+        assert main([*command, f"--csv={file}", "--runs=1", *options]) == 0
+        return capsys.readouterr().err.partition("\n")[0]
+
+    assert "warning" not in first_message()
+    header, row = (line.rpartition(",")[0] for line in file.read_text().splitlines())
+    older = f"{header}{column}\n{row}{cell}\n"
+    file.write_text(older)
+    assert "warning" not in first_message(*charts)
+    assert file.read_text() == older
+
+    assert f"warning: --csv: {file}: it has 1 row {origin}" in first_message("--loss=10")
+    assert f"1 row {origin}" in first_message(*charts)
+    first_message()  # repeats the older run
+    assert "warning" not in first_message("--loss=20")

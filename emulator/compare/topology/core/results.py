@@ -6,6 +6,8 @@ import statistics
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.compare.methods import METHOD
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
@@ -86,6 +88,7 @@ class Result(NamedTuple):
     values: Mapping[str, float]
     # Only with a schedule.
     timeline: tuple[Sample, ...] = ()
+    method: int = METHOD
 
 
 class Spread(NamedTuple):
