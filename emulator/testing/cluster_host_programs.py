@@ -25,6 +25,7 @@ from podwire.emulator.testing.backends.processes import RealTime
 from podwire.emulator.testing.blocks import block, check_switches
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import ClusterPrograms
+from podwire.emulator.testing.known_exits import ObservedProcess
 from podwire.emulator.testing.serving import host_programs
 from podwire.emulator.testing.serving.calls import bind_call
 from podwire.emulator.testing.serving.host_health import HostProgram, showing_output
@@ -191,10 +192,12 @@ class ClusterHostPrograms(ClusterPrograms):
             for member, pod, command, keeper in zip(members, pods, commands, keepers, strict=True):
                 marker = Path(root, f".{pod.name}.stopped")
                 kept = host_programs.kept(pod, command, marker, restarts=bool(restart), **options)
+                process = await keeper.enter_async_context(kept)
                 program = HostProgram(
                     pod=pod,
                     command=command[0],
-                    process=await keeper.enter_async_context(kept),
+                    process=process,
+                    handle=ObservedProcess(process),
                     port=backend.port,
                     ready=None if ready is None else bind_call(ready, [member]),
                     restarts=restart,
@@ -203,7 +206,9 @@ class ClusterHostPrograms(ClusterPrograms):
                 )
                 programs.append(program)
             await self._register(stack, programs, name if backend.ports else "")
-            processes = {program.pod.name: program.process for program in programs}
+            processes: dict[str, asyncio.subprocess.Process] = {
+                program.pod.name: program.handle for program in programs
+            }
             yield processes if replicas else processes[name]
 
     async def _expose(

@@ -16,6 +16,7 @@ from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.event_loop import running_loop
 from podwire.emulator.testing.journal import Journal
+from podwire.emulator.testing.known_exits import KnownExits
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.shown_warnings import show_warning
 
@@ -82,6 +83,7 @@ class ClusterLifecycle:
         self._served: dict[tuple[str, str, str], Replica] = {}
         # The programs of the open ``run`` blocks.
         self._host_programs: list[HostProgram] = []
+        self._known_exits = KnownExits()
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
@@ -89,6 +91,7 @@ class ClusterLifecycle:
         self._is_stopping = False
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
         self._dns_answers = False
+        self._known_exits = KnownExits()  # its pods get the same UIDs again
         await self._machines.start()
         self._on_started()
         return self

@@ -8,16 +8,18 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.kube.client.pod_references import locate_pod
-from podwire.emulator.kube.client.resource import NODES, SERVICES
+from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.emulator.testing.conditions import (
     UnreachableError,
+    concerns_exit,
     describe_state,
     parse_condition,
     why_unreachable,
 )
+from podwire.emulator.testing.known_exits import Awareness
 from podwire.emulator.testing.objects import read_manifest
 from podwire.emulator.testing.watches import time_limit, until, until_served
 
@@ -58,7 +60,10 @@ class ClusterObjects(ClusterLifecycle):
         """
         resource, namespace, name = await self._resolve(name, namespace)
         async with advised(self._api, namespace):
-            return await self._api.client.get(resource, namespace, name)
+            found = await self._api.client.get(resource, namespace, name)
+        if resource == PODS:
+            self._known_exits.note(found, Awareness.SEEN)
+        return found
 
     async def delete(self, name: str, *, namespace: str = "default") -> None:
         """Delete an object and its dependents, without waiting for them to disappear.
@@ -95,6 +100,18 @@ class ClusterObjects(ClusterLifecycle):
         condition, such as a failed Job or pod, the error is raised immediately, with the reason; it
         is then also a ``PodwireError``.
         """
+        return await self._wait(name, condition, namespace, timeout, is_by_test=True)
+
+    async def _wait(
+        self,
+        name: str,
+        condition: str,
+        namespace: str,
+        timeout: float = TIMEOUT_S,
+        *,
+        is_by_test: bool = False,
+    ) -> Object | None:
+        """Wait for a condition; only the test's own wait makes an exit known to it."""
         resource, namespace, key = await self._resolve(name, namespace)
         if condition == "served" and resource == SERVICES:
             return await self._until_service_is_served(namespace, key, timeout)
@@ -117,6 +134,11 @@ class ClusterObjects(ClusterLifecycle):
             if key in last:
                 state = describe_state(last[key]) + await state_of_pods(self._api, last[key])
             raise TimeoutError(f"{name}: not {condition} within {timeout:g} s: {state}") from None
+        if is_by_test and resource == PODS and key in last:
+            if not is_met(last[key]):
+                self._known_exits.note(last[key], Awareness.SEEN)  # the error has the exit code
+            elif concerns_exit(condition):
+                self._known_exits.note(last[key], Awareness.AWAITED)
         if not is_met(last.get(key)):
             reason = printable(why_unreachable(last[key], condition))
             state = describe_state(last[key]) + await state_of_pods(self._api, last[key])

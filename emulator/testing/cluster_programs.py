@@ -288,7 +288,7 @@ class ClusterPrograms(ClusterObjects):
         namespace, name = await locate(self._machines, self._api.client, wanted, namespace)
         provide = functools.partial(self._client_pod, wanted=name, namespace=namespace, node=node)
         async with self._call_pods.using((namespace, name), provide):
-            running = await self.wait(f"pod/{name}", RUNNING, namespace=namespace)
+            running = await self._wait(f"pod/{name}", RUNNING, namespace)
             assert running is not None
             if node and running["spec"]["nodeName"] != self._machines.node_name(node):
                 raise UsageError(f"call: pod/{name} exists, but not on {node}; omit pod= or node=")

@@ -50,6 +50,14 @@ def parse_condition(text: str) -> Condition:
     )
 
 
+def concerns_exit(condition: str) -> bool:
+    """Whether a condition is about a part of a pod's status that a container's exit changes."""
+    kind, _, rest = condition.lower().partition("=")
+    if kind == "condition":
+        return rest.endswith("=false")
+    return any(field in rest for field in ("phase", "terminated", "ready"))
+
+
 def _status_of(obj: Mapping[str, Any] | None, condition: str) -> str:
     """The status of a condition in lower case, "" without one."""
     for each in _status(obj).get("conditions") or ():

@@ -2,7 +2,7 @@
 
 The remaining replicas would hide such a death from the test's assertions.  A program that nothing
 restarts fails the block.  One that is restarted may exit on purpose, and only has to recover.
-An exit that may be intended draws a warning.
+An exit that the test has awaited is accepted, and one that may be intended draws a warning.
 
 In virtual time, a request changes the timing of a replay.  So the cluster is only contacted if it
 has a pod that nothing restarts, or if a program has failed.
@@ -19,13 +19,19 @@ from podwire.emulator.kube.client.meta import controller_of, is_deleting, parse_
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.conditions import is_ready
 from podwire.emulator.testing.instances.errors import ErrorLog
+from podwire.emulator.testing.known_exits import (
+    REQUESTED_CODES,
+    Awareness,
+    failed_containers,
+    is_error,
+)
 from podwire.emulator.testing.search.targets import key_of
 from podwire.emulator.testing.serving.host_health import last_output, showing_output
 from podwire.emulator.testing.serving.host_programs import until_exit
 from podwire.emulator.testing.watches import all_of, first_of, time_limit, until
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterable
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster_faults import ClusterFaults
@@ -39,9 +45,6 @@ STABLE_S: Final = 1.0
 # A restart that fails within this time suggests a crash loop; see ``_stable_s``.
 MAX_LOOP_S: Final = 15.0
 MAX_STABLE_S: Final = STABLE_S + 2 * MAX_LOOP_S
-# Success, and the codes after SIGINT and SIGTERM, with which a test stops a program.
-REQUESTED_CODES: Final = (0, 130, 143)
-EXIT_KILLED: Final = 137
 
 
 def _status(pod: Object) -> Object:
@@ -54,20 +57,8 @@ def _has_succeeded(pod: Object) -> bool:
     return bool(dig(_status(pod), "lastState", "terminated", "exitCode") == 0)
 
 
-def _is_error(end: Object) -> bool:
-    """Return whether a container's ``terminated`` state is a failure of the program itself."""
-    return end.get("reason") == "Error" and end["exitCode"] not in (*REQUESTED_CODES, EXIT_KILLED)
-
-
 def _is_never_restarted(pod: Object) -> bool:
     return pod["spec"].get("restartPolicy") == "Never" and controller_of(pod) is None
-
-
-def _failed_containers(pod: Object) -> Iterator[tuple[str, int]]:
-    """Yield the name and exit code of each container that has failed, and has not restarted."""
-    for status in dig(pod, "status", "containerStatuses") or ():
-        if _is_error(end := status["state"].get("terminated", {})):
-            yield status["name"], end["exitCode"]
 
 
 def _stable_s(failed_restart_s: float) -> float:
@@ -85,7 +76,7 @@ def _warn(pod: str, code: int, when: str) -> None:
 def warn_of_failed_pods(pods: Iterable[Object]) -> None:
     """Warn of the pods that have failed before a block, and that nothing restarts."""
     for pod in filter(_is_never_restarted, pods):
-        for _, code in _failed_containers(pod):
+        for _, code in failed_containers(pod):
             _warn(pod["metadata"]["name"], code, "before the block")
 
 
@@ -97,6 +88,8 @@ class Exits:
         self._ended_before = [
             program for program in cluster._host_programs if program.process.returncode is not None
         ]
+        # The programs whose exit in the block the test knows of; each gets one warning at most.
+        self._accepted: set[HostProgram] = set()
         self._served_failures = {replica: replica.failures for replica in cluster._served.values()}
         self._never_restarted = {pod["metadata"]["uid"] for pod in pods if _is_never_restarted(pod)}
         self._restarts = {pod["metadata"]["uid"]: _status(pod).get("restartCount") for pod in pods}
@@ -167,7 +160,7 @@ class Exits:
         """Return the end of a pod's previous run, if that has failed since the block began."""
         end: Object = dig(_status(pod), "lastState", "terminated") or {}
         is_new = _status(pod).get("restartCount") != self._restarts.get(pod["metadata"]["uid"])
-        return end if is_new and _is_error(end) else None
+        return end if is_new and is_error(end) else None
 
     def _failed_restart_s(self, pod: Object) -> float:
         """Return how long the previous run of a ready pod lasted, if it was a failed restart."""
@@ -208,13 +201,22 @@ class Exits:
         # A negative code is that of the keeper, which only the test kills.
         if code < 0 or code in REQUESTED_CODES or program not in self._cluster._host_programs:
             return
-        if program.stop_marker.exists():
+        if program.stop_marker.exists() or program in self._accepted:
             return
         if (pod := await self._pod_of(program)) is None:
             return
+        of_pod = self._cluster._known_exits.of(pod, pod["spec"]["containers"][0]["name"])
+        awareness = max(program.handle.awareness, of_pod)
         if program not in self._ended_before:
-            await self._fail(pod, "", code, "pass restart=True to run()")
-        if program.is_server:
+            if awareness is Awareness.UNNOTICED:
+                remedy = "await its process in the block, or pass restart=True to run()"
+                await self._fail(pod, "", code, remedy)
+            self._accepted.add(program)
+            # A server may be awaited by a task that only collects its output.
+            if awareness is Awareness.SEEN or program.is_server:
+                _warn(program.pod.name, code, "during the block")
+            return
+        if program.is_server and awareness is not Awareness.AWAITED:
             await self._fail(pod, "", code, "leave its run() block before chaos() begins")
         _warn(program.pod.name, code, "before the block")
 
@@ -226,13 +228,21 @@ class Exits:
         return None
 
     async def _check_containers(self, killed: Collection[Key]) -> None:
-        """Raise PodwireError if a container has failed in a pod that nothing restarts."""
+        """Raise PodwireError if a container has failed unnoticed in a pod that nothing restarts."""
         for pod in (await self._cluster._api.client.list(PODS)).items:
             is_watched = pod["metadata"]["uid"] in self._never_restarted
             if not is_watched or key_of(pod) in killed or is_deleting(pod):
                 continue
-            for container, code in _failed_containers(pod):
-                await self._fail(pod, container, code, "use a Job or another restartPolicy")
+            for container, code in failed_containers(pod):
+                awareness = self._cluster._known_exits.of(pod, container)
+                if awareness is Awareness.UNNOTICED:
+                    remedy = (
+                        "await its end with cluster.wait() in the block, or use a Job or another "
+                        "restartPolicy"
+                    )
+                    await self._fail(pod, container, code, remedy)
+                if awareness is Awareness.SEEN:
+                    _warn(pod["metadata"]["name"], code, "during the block")
 
     async def _fail(self, pod: Object, container: str, code: int, remedy: str) -> NoReturn:
         namespace, name = key_of(pod)

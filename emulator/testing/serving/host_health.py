@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.client.program_pods import Pod
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.backends.machines import Machines
+    from podwire.emulator.testing.known_exits import ObservedProcess
 
 # The pause between two calls of ``ready``, and the time after which a call is abandoned.
 READY_EVERY_S: Final = 0.25
@@ -64,6 +65,8 @@ class HostProgram:
     pod: Pod
     command: str
     process: Process
+    # The same process, as the test receives it.
+    handle: ObservedProcess
     port: int | None
     ready: Callable[[], Awaitable[object]] | None
     restarts: bool

@@ -15,6 +15,7 @@ import pytest
 
 from podwire import Cluster, PodwireError, Replica, SyncCluster, UsageError, current_pod
 from podwire.emulator.testing.instances.errors import ServedCodeWarning
+from podwire.emulator.testing.serving.host_programs import until_exit
 from tests.support.cluster.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:
@@ -331,3 +332,25 @@ async def test_chaos_notices_a_program_that_fails_after_a_crash(
             with pytest.raises(PodwireError, match=r"code 3.*before chaos\(\) begins"):
                 async with running.chaos(targets="node-1", faults="delay"):
                     pass
+
+
+async def test_chaos_accepts_the_exits_that_the_test_knows_of(running: Cluster) -> None:
+    argv = ["sh", "-c", "read line; exit 3"]
+
+    async def end_all(*processes: asyncio.subprocess.Process) -> None:
+        awaited, polled, by_pod = processes
+        async with running.chaos(targets="once-0", faults="cut"):
+            await awaited.communicate(b"\n")
+            assert polled.stdin
+            assert by_pod.stdin
+            polled.stdin.write(b"\n")
+            by_pod.stdin.write(b"\n")
+            await until_exit(polled)
+            await until_exit(by_pod)
+            ended = "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}=3"
+            await running.wait("pod/once-2", ended)
+
+    async with running.run(argv, name="once", replicas=3, stdin=PIPE) as processes:
+        with pytest.warns(ServedCodeWarning, match="once-1 exited with code 3 during") as caught:
+            await end_all(*processes.values())
+    assert len(caught) == 1

@@ -59,3 +59,63 @@ async def test_a_container_that_nothing_restarts_fails_the_block(podwire_cluster
     with pytest.warns(ServedCodeWarning, match="pod/dies exited with code 3 before the block"):
         async with cluster.chaos(targets="node-0", faults="hang"):
             pass
+
+
+async def start_failing_pod(cluster: Cluster, name: str, *lifetimes_s: int) -> None:
+    containers = [
+        {"name": f"c{each}", "image": "busybox", "command": ["sh", "-c", f"sleep {each}; exit 3"]}
+        for each in lifetimes_s
+    ]
+    spec = {"containers": containers, "restartPolicy": "Never"}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    )
+    await cluster.wait(f"pod/{name}")
+
+
+@pytest.mark.filterwarnings("error")
+async def test_an_awaited_exit_is_accepted(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    conditions = {
+        "phase": "jsonpath={.status.phase}=Failed",
+        "code": "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}=3",
+        "unready": "condition=Ready=False",
+    }
+    for name in conditions:
+        await start_failing_pod(cluster, name, 10)
+    async with cluster.chaos(faults="cut"):
+        await asyncio.gather(
+            *(cluster.wait(f"pod/{name}", conditions[name]) for name in conditions)
+        )
+
+
+async def test_an_exit_that_was_only_read_is_a_warning(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    for name in ("polled", "raised"):
+        await start_failing_pod(cluster, name, 5)
+
+    async def read_both() -> None:
+        async with cluster.chaos(faults="cut"):
+            with pytest.raises(PodwireError, match="code 3"):
+                await cluster.wait("pod/raised", "jsonpath={.status.phase}=Succeeded")
+            assert (await cluster.get("pod/polled"))["status"]["phase"] == "Failed"
+
+    with pytest.warns(ServedCodeWarning, match="code 3 during the block") as caught:
+        await read_both()
+    assert len(caught) == 2
+
+
+async def test_other_waits_excuse_no_exit(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start_failing_pod(cluster, "pair", 3, 8)
+
+    async def await_only_the_first() -> None:
+        async with cluster.chaos(faults="cut"):
+            await cluster.wait("pod/pair", "condition=Ready=False")
+            await asyncio.sleep(10)
+            await cluster.wait("pod/pair", "create")
+            with pytest.raises(PodwireError):
+                await cluster.call(asyncio.sleep, 0, pod="pair")
+
+    with pytest.raises(PodwireError, match="pod/pair exited with code 3, although"):
+        await await_only_the_first()
