@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.output_file import write_output_file
 from podwire.emulator.base.files.textfile import STDIN
+from podwire.emulator.base.text.phrases import listed
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli import picture_files
 from podwire.emulator.cli.lifecycle.progress import CLEAR_LINE
 from podwire.emulator.reach import run as runs
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
 
 # The exit code of --fail-on-new-findings.
 NEW_FINDINGS: Final = 3
+# The guesses that the warning names; the report has all of them.
+MAX_GUESSES: Final = 3
 # The intervals of progress messages.
 LOG_EVERY_S: Final = 10.0
 TERMINAL_EVERY_S: Final = 0.5
@@ -172,7 +176,24 @@ def run(args: argparse.Namespace) -> int:
             write_output_file(name, _FORMATS[option](report).encode())
         except OSError as error:
             raise UsageError(f"--{option}: cannot write {name!r}: {error.strerror}") from None
+    if warning := guess_warning(report, args):
+        sys.stdout.flush()
+        print(f"podwire: warning: {warning}", file=sys.stderr)
     return exit_code(report, args)
+
+
+def guess_warning(report: Reachability, args: argparse.Namespace) -> str:
+    """Return a warning if a check has only guesses, which a job would pass unnoticed, or ""."""
+    counts_findings = args.fail_on_findings or args.fail_on_new_findings
+    is_check = counts_findings or args.base or args.without
+    guesses = [each.summary for each in report.guesses if each.is_new]
+    if not (is_check and guesses) or any(each.is_new for each in report.findings):
+        return ""
+    options = "--strict" if counts_findings else "--strict --fail-on-findings"
+    return printable(
+        f"faults that rest on a guess change the exit code only with {options}: "
+        f"{listed(guesses, MAX_GUESSES)}"
+    )
 
 
 def exit_code(report: Reachability, args: argparse.Namespace) -> int:

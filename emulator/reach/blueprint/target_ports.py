@@ -222,7 +222,7 @@ def _targets(service: Object, workload: Workload) -> set[Port]:
 def _is_contradicted(workload: Workload, showing: Sequence[Workload]) -> bool:
     """Return whether a port belongs to another program, or all containers declare other ones."""
     if showing:
-        return _programs(workload) not in map(_programs, showing)
+        return programs_of(workload) not in map(programs_of, showing)
     return all(container.get("ports") for container in _containers(workload))
 
 
@@ -230,7 +230,8 @@ def _containers(workload: Workload) -> list[Object]:
     return items(workload.templates[0], "spec", "containers")
 
 
-def _programs(workload: Workload) -> list[object]:
+def programs_of(workload: Workload) -> list[object]:
+    """Return what a workload's containers run, whatever the versions of their images."""
     return [
         [
             _IMAGE_VERSION.sub("", container.get("image", "")),

@@ -57,8 +57,8 @@ class _Failure(NamedTuple):
     guess: str = ""
 
 
-async def check_dependencies(survey: Survey, doubts: Doubts, faults: Faults) -> None:
-    """Report each Service of the input or the base that a workload names, but cannot reach."""
+def find_dependencies(survey: Survey, doubts: Doubts) -> list[Dependency]:
+    """Return the Services of the input or the base that workloads name."""
     lab = survey.lab
     clients = []
     for name, workload in doubts.workloads.items():
@@ -70,7 +70,13 @@ async def check_dependencies(survey: Survey, doubts: Doubts, faults: Faults) -> 
         clients, config_maps_of(lab.inputs), services | lab.base_services.keys(), domain
     )
     # The most certain come first, so that the others do not repeat them.
-    needed.sort(key=_uncertainty)
+    return sorted(needed, key=_uncertainty)
+
+
+async def check_dependencies(
+    survey: Survey, doubts: Doubts, faults: Faults, needed: Sequence[Dependency]
+) -> None:
+    """Report each Service that a workload names, but cannot reach."""
     check = _Check(survey, doubts, faults)
     for dependency in needed:
         await check.run(dependency)

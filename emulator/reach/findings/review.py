@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.reach.blueprint.target_ports import programs_of
 from podwire.emulator.reach.core.report import ReachFinding
 from podwire.emulator.reach.findings.api_server import (
     check_api_clients,
@@ -14,7 +15,7 @@ from podwire.emulator.reach.findings.api_server import (
 from podwire.emulator.reach.findings.diagnosed import check_objects
 from podwire.emulator.reach.findings.doubts import Doubts
 from podwire.emulator.reach.findings.faults import Faults
-from podwire.emulator.reach.findings.named_services import check_dependencies
+from podwire.emulator.reach.findings.named_services import check_dependencies, find_dependencies
 from podwire.emulator.reach.findings.unreachable import check_services
 from podwire.emulator.reach.lookups import uses_cluster_dns
 
@@ -32,12 +33,14 @@ async def review(survey: Survey, *, is_strict: bool) -> Faults:
     called_ports = await check_callbacks(survey, doubts, faults)
     check_objects(survey, faults)
     await check_api_clients(survey, doubts, faults)
-    await check_services(survey, doubts, faults, called_ports)
-    await check_dependencies(survey, doubts, faults)
+    needed = find_dependencies(survey, doubts)
+    await check_services(survey, doubts, faults, called_ports, needed)
+    await check_dependencies(survey, doubts, faults, needed)
     if survey.lab.inputs.references:
         from podwire.emulator.reach.findings.route_backends import check_routes
 
         await check_routes(survey, doubts, faults)
+    _check_new_members(survey, doubts, faults)
     faults.remarks.update(_changes_of_members(survey))
     return faults
 
@@ -66,6 +69,27 @@ def _check_lookups(survey: Survey, doubts: Doubts, faults: Faults) -> None:
             if uses_cluster_dns(end) and not survey.is_dns_in_doubt(end):
                 finding = ReachFinding(end.name, "dns", f"{end.name} {problem}", cause)
                 faults.add(finding, doubts.about_lookups(end))
+
+
+def _check_new_members(survey: Survey, doubts: Doubts, faults: Faults) -> None:
+    """Report the workloads that a change adds to a Service whose pods all run another program."""
+    if survey.lab.base is None:
+        return
+    workloads = doubts.workloads
+    for service, earlier in survey.earlier.members.items():
+        members = survey.table.members.get(service, set()) & workloads.keys()
+        kept = sorted(members & earlier)
+        programs = [programs_of(workloads[name]) for name in kept]
+        # A Service that already spans several programs, as for metrics, is meant to.
+        if not programs or any(each != programs[0] for each in programs):
+            continue
+        for name in members - earlier:
+            if programs_of(workloads[name]) != programs[0]:
+                cause = (
+                    f"the selector matches its labels, but it runs another program than {kept[0]}"
+                )
+                finding = ReachFinding(service, "service", f"{service} also sends to {name}", cause)
+                faults.add(finding, guess="both programs may serve the same requests")
 
 
 def _changes_of_members(survey: Survey) -> Iterator[str]:

@@ -15,6 +15,7 @@ from podwire.emulator.diagnosis.core.model.finding import as_clause
 from podwire.emulator.diagnosis.core.services.ingress_backends import Resolution, resolve_backend
 from podwire.emulator.diagnosis.core.views.objects import selected_pods, similar_service
 from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.reach.core.named.misspellings import is_misspelling
 from podwire.emulator.reach.core.named.routes import (
     backends,
     has_proxy_image,
@@ -72,6 +73,12 @@ class _Check:
         self._faults = faults
         # The pod template of each workload of the input.
         self._templates = {name: each.templates[0] for name, each in doubts.workloads.items()}
+        # The Services that the routes of the input name.
+        self._named = {
+            (backend.namespace, backend.service)
+            for document in survey.lab.inputs.references
+            for backend in backends(document.object)
+        }
         # The rules whose Service exists in the base, and all Services that its rules name.
         self._served_earlier: set[tuple[str, str]] = set()
         self._named_earlier: set[tuple[str, str]] = set()
@@ -129,7 +136,7 @@ class _Check:
         )
 
     def _absence(self, backend: RouteBackend) -> _Fault:
-        """Describe a Service that is not in the input; only the base shows that it should be."""
+        """Describe a Service that is not in the input, and may be deployed separately."""
         lab = self._survey.lab
         cause = why_missing(service_name(backend.namespace, backend.service), lab)
         is_removed = (backend.namespace, backend.service) in lab.base_services
@@ -137,8 +144,20 @@ class _Check:
             return _Fault(cause)
         meant = similar_service(backend.service, backend.namespace, lab.input_evidence)
         if is_typo(backend.service, meant) and self._resolve(backend._replace(service=meant)).port:
+            is_expected = self._lacks_route(meant, backend)
+            if is_misspelling(backend.service, meant, is_expected=is_expected):
+                return _Fault(cause)
             return _Fault(cause, guess="that Service may be deployed separately")
         return _Fault(f"that Service is not in the input: {as_clause(cause)}", is_certain=False)
+
+    def _lacks_route(self, service: str, missing: RouteBackend) -> bool:
+        """Return whether no route names a Service, and the input has all other backends."""
+        evidence = self._survey.lab.evidence
+        return (missing.namespace, service) not in self._named and all(
+            evidence.get("Service", name, namespace)
+            for namespace, name in self._named
+            if namespace == missing.namespace and name != missing.service
+        )
 
     def _is_redirected(self, backend: RouteBackend) -> bool:
         """Return whether a change has replaced a rule's existing Service with this backend."""

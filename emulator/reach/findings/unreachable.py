@@ -16,17 +16,27 @@ from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.reach.absent.backends import selector_of
 from podwire.emulator.reach.absent.model import ANY_POD, flat_namespace, pod_of
 from podwire.emulator.reach.absent.rules import EVERY_POD, Rules, Scope
-from podwire.emulator.reach.core.ranges import SCTP_PORTS, Ranges, port_number, ports_text, union
+from podwire.emulator.reach.core.named.addresses import NO_PORT
+from podwire.emulator.reach.core.ranges import (
+    ALL_PORTS,
+    SCTP_PORTS,
+    Ranges,
+    port_number,
+    ports_text,
+    union,
+)
 from podwire.emulator.reach.core.report import ReachFinding
-from podwire.emulator.reach.core.services import API_SERVER
+from podwire.emulator.reach.core.services import API_SERVER, service_name
 from podwire.emulator.reach.core.table import BLOCKED
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from podwire.emulator.kube.apimachinery.labels import Selector
     from podwire.emulator.reach.absent.model import Pod
     from podwire.emulator.reach.absent.rules import Rule
     from podwire.emulator.reach.core.ends import End
+    from podwire.emulator.reach.core.named.dependencies import Dependency
     from podwire.emulator.reach.core.services import Frontend
     from podwire.emulator.reach.core.table import Key
     from podwire.emulator.reach.findings.doubts import Doubts
@@ -43,10 +53,14 @@ class _Problem(NamedTuple):
 
 
 async def check_services(
-    survey: Survey, doubts: Doubts, faults: Faults, called_ports: Collection[tuple[str, int]]
+    survey: Survey,
+    doubts: Doubts,
+    faults: Faults,
+    called_ports: Collection[tuple[str, int]],
+    needed: Sequence[Dependency],
 ) -> None:
     """Report the ports without a client, except those that the API server calls."""
-    check = _Check(survey)
+    check = _Check(survey, doubts, needed)
     for name, frontends in survey.frontends.items():
         if name in survey.lab.absent.served:
             faults.remarks.add(f"{name} selects no pod of the input, so a stand-in serves it.")
@@ -80,11 +94,25 @@ def _only_for_replicas(frontend: Frontend) -> _Problem | None:
     return _Problem("the policies admit only the Service's own pods", is_certain=False)
 
 
+def _selects_by_own_labels(selector: Selector, pod: Pod) -> bool:
+    """Return whether a selector matches a pod, but not every pod of its namespace."""
+    unlabeled = {key: value for key, value in pod.labels.items() if key not in pod.own_labels}
+    return selector.matches(pod.labels) and not selector.matches(unlabeled)
+
+
 class _Check:
     """Examines the frontends of one survey."""
 
-    def __init__(self, survey: Survey) -> None:
+    def __init__(self, survey: Survey, doubts: Doubts, needed: Sequence[Dependency]) -> None:
         self._survey = survey
+        self._running = {name for name in doubts.workloads if not doubts.about_running(name)}
+        # The workloads that have a Service as a host.  With a port, they have their own finding.
+        self._named_by: dict[str, list[set[str]]] = {}
+        for each in needed:
+            is_host = each.is_evident or each.has_host_label
+            if each.target.port == NO_PORT and is_host and not each.is_doubtful:
+                name = service_name(each.target.namespace, each.target.service)
+                self._named_by.setdefault(name, []).append(set(each.places))
         self._absent = survey.lab.absent
         self._rules = Rules(document.object for document in survey.lab.inputs.documents)
         self._reached_earlier = {
@@ -217,14 +245,41 @@ class _Check:
         is_needed = is_exposed or frontend.name in self._reached_earlier
         if is_needed or self._has_own_policy(frontend.pods[0]):
             return ""
+        if self._is_named_as_host(frontend) or self._has_egress_rule(frontend):
+            return ""
         return "a default-deny policy also closes the ports of unused features"
+
+    def _is_named_as_host(self, frontend: Frontend) -> bool:
+        """Return whether a setting of other workloads names a Service that has only this port."""
+        servers = {end.name for end in frontend.pods}
+        return len(frontend.service["spec"]["ports"]) == 1 and any(
+            readers & self._running and not readers & servers
+            for readers in self._named_by.get(frontend.name, ())
+        )
+
+    def _has_egress_rule(self, frontend: Frontend) -> bool:
+        """Return whether a workload has an egress rule that is written for these pods and port."""
+        end, number = next((end, number) for end, number in frontend.backends if end)
+        server = self._pod(end)
+        has_one_port = self._target_ports([end]) == Ranges.single(number)
+        others = [
+            self._pod(self._survey.groups[name][0])
+            for name in self._running - {each.name for each in frontend.pods}
+            if name in self._survey.groups
+        ]
+        for client in others:
+            for rule in self._rules.of(client, Scope("", "egress")):
+                ports = rule.ports_at(server.named_ports)
+                is_for_port = ports.has(number) and (has_one_port or ALL_PORTS - ports)
+                is_for_server = rule.peer is not None and _selects_by_own_labels(rule.peer, server)
+                if is_for_port and is_for_server and not any(map(rule.has_peer, others)):
+                    return True
+        return False
 
     def _has_own_policy(self, end: End) -> bool:
         """Return whether a NetworkPolicy isolates a pod for ingress because of its own labels."""
-        pod = self._pod(end)
-        unlabeled = {key: value for key, value in pod.labels.items() if key not in pod.own_labels}
         subjects = self._rules.subjects(Scope("", "ingress"))
-        return any(own.matches(pod.labels) and not own.matches(unlabeled) for own in subjects)
+        return any(_selects_by_own_labels(subject, self._pod(end)) for subject in subjects)
 
     def _target_ports(self, servers: Sequence[End]) -> Ranges:
         """Return the ports of some pods to which any Service sends."""

@@ -14,6 +14,7 @@ import pytest
 
 from podwire.emulator.cli.main import main
 from tests.support.paths import ROOT
+from tests.support.reach.manifests import deployment, policy, service
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -107,3 +108,29 @@ def test_invalid_options_exit_with_2(
 ) -> None:
     assert main(["reach", SHOP, *options]) == 2
     assert message in capsys.readouterr().err
+
+
+def test_a_check_that_has_only_guesses_names_strict(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def manifests(admin_tier: str) -> str:
+        objects = [
+            deployment("web", 80, labels={"tier": "web"}),
+            deployment("admin", 80, labels={"tier": admin_tier}),
+            service("web", 80, selector={"tier": "web"}),
+            deployment("unused", 70, namespace="ops"),
+            service("unused", 70, namespace="ops"),
+            policy("deny", "", "ops", ingress=[]),
+        ]
+        file = tmp_path / f"{admin_tier}.json"
+        file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+        return str(file)
+
+    base = manifests("admin")
+    assert main(["reach", base, "--fail-on-findings"]) == 0
+    assert "--strict: nobody can reach ops/service/unused" in capsys.readouterr().err
+
+    assert main(["reach", manifests("web"), "--base", base]) == 0
+    assert capsys.readouterr().err.endswith(
+        "--strict --fail-on-findings: shop/service/web also sends to shop/deployment/admin\n"
+    )

@@ -230,3 +230,25 @@ def test_ordinary_breaking_edits_are_findings() -> None:
     joined = {row.source: row.verdict for row in report.closed if row.target.endswith("/joined")}
     assert joined["shop/deployment/client"] == "partial"
     assert "shop/deployment/worker" not in joined
+
+
+def test_a_mistake_that_the_manifests_show_is_no_guess() -> None:
+    closed = ("by-rule", "by-host", "by-name", "by-user", "unused")
+    to_namespace = {"to": [{"podSelector": {}}], "ports": [{"port": 70}]}
+    report = podwire.reach(
+        deployment("web", 80),
+        *(service(name, 80, selector={"app": "web"}) for name in ("web", "web-a", "user")),
+        *(ingress(name, name, number=80) for name in ("webb", "web-b", "user", "users")),
+        *(deployment(name, 70, namespace="ops") for name in closed),
+        *(service(name, 70, namespace="ops") for name in closed),
+        policy("deny", "", "ops", ingress=[]),
+        using("client", namespace="ops", DB_HOST="by-host", PEER="by-name.ops.svc", USER="by-user"),
+        policy("client", "client", "ops", egress=[{"to": apps("by-rule")}, to_namespace, DNS]),
+    )
+
+    found, guessed = (
+        [each.subject.rpartition("/")[2] for each in faults]
+        for faults in (report.findings, report.guesses)
+    )
+    assert found == ["by-host", "by-name", "by-rule", "webb"]
+    assert guessed == ["by-user", "unused", "users", "web-b"]

@@ -94,6 +94,8 @@ class Address(NamedTuple):
     is_doubtful: bool = False
     # That of a URL.
     scheme: str = ""
+    # Whether a name without a port is in a setting for a host, such as ``DB_HOST``.
+    has_host_label: bool = False
 
 
 def addresses_in(text: str, label: str = "") -> list[Address]:
@@ -112,7 +114,14 @@ def bare_host(value: str, label: str) -> Address | None:
     if not re.fullmatch(_HOST, value):
         return None
     is_doubtful = bool(_PASSED_ON.search(label.lower()))
-    return Address(value, NO_PORT, is_evident=".svc" in value, is_doubtful=is_doubtful)
+    has_host_label = label.lower().endswith(("host", "hostname", "addr", "address"))
+    return Address(
+        value,
+        NO_PORT,
+        is_evident=".svc" in value,
+        is_doubtful=is_doubtful,
+        has_host_label=has_host_label,
+    )
 
 
 def _all_addresses(text: str, label: str) -> Iterator[Address]:

@@ -53,6 +53,7 @@ class Dependency(NamedTuple):
     has_default_port: bool
     # The Service's ports in URLs with another scheme, if each of the places has them too.
     alternatives: frozenset[int]
+    has_host_label: bool
 
 
 class _Use(NamedTuple):
@@ -112,10 +113,19 @@ def dependencies(
             places = {use.client: use.place for use in reversed(group)}
             is_evident = any(use.mention.address.is_evident for use in group)
             has_default_port = all(use.mention.address.has_default_port for use in group)
+            has_host_label = any(use.mention.address.has_host_label for use in group)
             places = dict(sorted(places.items()))
             others = frozenset.intersection(*(_alternatives(use, urls) for use in group))
             found.append(
-                Dependency(target, places, is_evident, is_doubtful, has_default_port, others)
+                Dependency(
+                    target,
+                    places,
+                    is_evident,
+                    is_doubtful,
+                    has_default_port,
+                    others,
+                    has_host_label,
+                )
             )
     return found
 
