@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.datapath.pod_duplicates import check_pod_duplicates
 from podwire.emulator.diagnosis.core.model.families import ANSWERS
 from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.model.obstacle import heal_all, on_node, reported
@@ -55,6 +56,7 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
     findings += [finding for _, _, finding in pod_links(evidence)]
     findings += [finding for _, finding in failed_pods(evidence)]
     findings += duplicates(evidence).values()
+    findings += check_pod_duplicates(evidence)
     by_cause = {finding.cause: finding for finding in findings}
     return list(by_cause.values())
 

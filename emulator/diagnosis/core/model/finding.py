@@ -75,7 +75,7 @@ class FindingKind(StrEnum):
     RP_FILTER = "rp-filter"  # Reverse path filtering drops packets.
     TTL_EXPIRED = "ttl-expired"  # A sender's TTL is too low.
     PINGS_IGNORED = "pings-ignored"  # A sysctl disables replies to pings.
-    DUPLICATE_ADDRESS = "duplicate-address"  # Several machines have the same address.
+    DUPLICATE_ADDRESS = "duplicate-address"  # Several machines or pods have the same address.
     STRAY_ADDRESS = "stray-address"  # A namespace has another one's address.
     ADDRESS_MISSING = "address-missing"  # A running pod has lost its address.
     WRONG_NEIGHBOUR = "wrong-neighbour"  # A neighbor entry has a wrong MAC address.

@@ -6,7 +6,7 @@ all of that, but only the crash is a root cause.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.model.obstacle import API_SERVER, Breaks
@@ -22,12 +22,27 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.model.finding import Finding, Subject
     from podwire.emulator.diagnosis.core.model.obstacle import Obstacle
 
+# With these, several nodes allocate the same addresses.
+_SHARED_RANGES: Final = (
+    FindingKind.STALE_SUBNET,
+    FindingKind.RING_CONFLICT,
+    FindingKind.NO_FREE_SUBNET,
+)
+
 
 def root_of(finding: Finding, evidence: Evidence, obstacles: Sequence[Obstacle]) -> Obstacle | None:
     """Return the obstacle of a finding's first pod, if obstacles disable all of its pods.
 
-    For an address that is not announced, it is the failed speaker of the finding's node.
+    For an address that is not announced, it is the failed speaker of the finding's node.  For an
+    address of pods on two nodes, it is the reason why these nodes share a range.
     """
+    if finding.kind == FindingKind.DUPLICATE_ADDRESS and finding.peer:
+        for shared in obstacles:
+            if shared.finding.kind in _SHARED_RANGES and shared.nodes & {
+                finding.node,
+                finding.peer,
+            }:
+                return shared
     if finding.depth < Depth.WORKLOAD:
         return None
     if finding.kind == FindingKind.NOT_ANNOUNCED:
