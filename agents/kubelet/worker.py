@@ -491,6 +491,8 @@ class PodWorker:
         if self.pod.deleting or self._removed or not await self._release(keep_volumes=True):
             return False
         restart_initialization(self.pod, self.record)
+        # The next sandbox can take long, and another pod may have the address by then.
+        self._status.due.set()
         return True
 
     async def _terminate(self) -> None:
