@@ -55,6 +55,7 @@ def names(violations: list[Violation]) -> set[str]:
         (HEALTHY, ""),
         (with_kernel(own_addresses=[IP]), "duplicate-address"),
         (replace(HEALTHY, claims={CLAIM, Claim(SUBNET.supernet(), "a")}), "duplicate-subnet"),
+        (replace(HEALTHY, pods=[POD, Pod("stale", "a", IP)]), "duplicate-address"),
         (replace(HEALTHY, nodes={"a": False}), "node"),
         (replace(HEALTHY, nodes={"a": True, "gone": True}), "node"),
         (replace(HEALTHY, pods=[POD, Pod("new", "a", None)]), "pod"),

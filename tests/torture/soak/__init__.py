@@ -2,7 +2,8 @@
 
 A seed determines a small cluster with few addresses (``setups``) and a schedule (``sequences``).
 The schedule mixes the draws of the fault search with ``operations``, such as flapping links, joins,
-removals, bursts of pods and outages that outlast a lease.
+removals, bursts of pods, outages that outlast a lease, and deleted nodes that return during a
+partition.
 
 When all faults have healed, the ``runner`` waits twice for the ``invariants``, which it checks on
 the ``state`` of the cluster:

@@ -68,6 +68,9 @@ def duplicates(state: State) -> Iterator[Violation]:
     for ip, count in Counter(state.addresses).items():
         if count > 1:
             yield Violation("duplicate-address", f"{count} interfaces have {ip}")
+    for ip, count in Counter(pod.ip for pod in state.pods if pod.ip).items():
+        if count > 1:
+            yield Violation("duplicate-address", f"the statuses of {count} ready pods have {ip}")
     for one, other in itertools.combinations(sorted(state.claims), 2):
         if one.subnet.overlaps(other.subnet):
             detail = f"{one.owner} has {one.subnet}, and {other.owner} has {other.subnet}"

@@ -97,6 +97,25 @@ class Operations:
                 await persistently(self._api.delete, NODES, "", node)
             await asyncio.sleep(seconds)
 
+    async def comeback(
+        self, node: str, *, seconds: float, side: str, rest: str, away_s: float, pods: int
+    ) -> None:
+        """Let a deleted node return during a partition, while both sides need many addresses.
+
+        ``side`` and ``rest`` are the nodes on its side and on the other one.  It is ``away_s``
+        without power, so the rest may have reused its addresses, and it cannot learn of that.
+        """
+
+        async def fill_each(nodes: str) -> None:
+            for each in nodes.split(","):
+                await self.fill(each, seconds=0, pods=pods, end="keep")
+
+        async with self._cluster.cut(side, rest):
+            await fill_each(rest)
+            await self.outage(node, seconds=away_s, how="poweroff", deletes_node=True)
+            await fill_each(side)
+            await asyncio.sleep(seconds - away_s)
+
     async def join(self, node: str) -> None:
         """Add a node; it need not become ready while the faults last."""
         async with self._membership[node]:

@@ -170,6 +170,8 @@ class Soak:
                 self._result.remedied.append(text)
                 if error := await Terminal(self.cluster).run(commands):
                     self._result.violations.append(Violation("remedy", error))
+                # It has outdated the other findings, whose remedies can name the same pods.
+                return
 
 
 @contextlib.asynccontextmanager

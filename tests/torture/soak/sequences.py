@@ -27,6 +27,7 @@ OPERATIONS: Final = {
     for kind in (
         FaultKind("flap", "link", simpler="cut"),
         FaultKind("outage", "process", simpler="poweroff", stops=True),
+        FaultKind("comeback", "process", simpler="poweroff", stops=True),
         FaultKind("join", "disruption", lasts=False),
         FaultKind("remove", "disruption", lasts=False),
         FaultKind("fill", "disruption"),
@@ -44,6 +45,7 @@ _WEIGHTS: Final = _SEARCH_WEIGHTS | {
     "split": 2,
     "flap": 4,
     "outage": 4,
+    "comeback": 3,
     "join": 7,
     "remove": 4,
     "fill": 8,
@@ -156,6 +158,12 @@ class _Drawer:
                 # A kubelet registers its Node only when it starts.
                 options["deletes_node"] = options["how"] == "poweroff" and choice((True, False))
                 return self._step(name, choice(self._setup.outages_s), node, **options)
+            case "comeback":
+                side = choice(([node], [node, other])) if len(self._nodes) > 2 else [node]
+                rest = [each for each in self._nodes if each not in side]
+                away_s = choice(self._setup.outages_s[1:])
+                options = {"side": ",".join(side), "rest": ",".join(rest), "away_s": away_s}
+                return self._step(name, away_s + seconds, node, pods=choice((2, 5, 8)), **options)
             case "join" if absent:
                 return self._step(name, 0, choice(absent))
             case "remove" if len(self._nodes) > 2:
