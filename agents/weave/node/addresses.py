@@ -54,8 +54,11 @@ class Addresses:
 
     async def allocate(self, ident: str, subnet: Prefix) -> Address:
         """Return the address of ``ident`` in a subnet; raises AddressError."""
-        await self._wait_for(lambda done: self.allocator.allocate(ident, subnet, done))
-        return self.allocator.lookup(ident, subnet)[0]
+        while True:
+            await self._wait_for(lambda done: self.allocator.allocate(ident, subnet, done))
+            # The next ring can take the address away before this task resumes.
+            if granted := self.allocator.lookup(ident, subnet):
+                return granted[0]
 
     async def claim(self, ident: str, address: Address, *, later: bool = False) -> None:
         """Give ``ident`` this address; raises AddressError."""

@@ -104,9 +104,7 @@ class WeaveNode(NodeNetwork):
         self._watchers: list[Any] = []
         self._create_router()
         self._is_removed = False
-        # Containers that need new addresses; set when there are some.
-        self._lost: list[str] = []
-        self._has_lost = asyncio.Event()
+        self._bridge_lost_address = asyncio.Event()
         npc = machine.unit_env(WEAVE_NPC, machine.env)
         self._policies = PolicyKeeper(linux, LAYOUT, config.kubernetes_name, npc)
         self.plugin = self._pods = WeavePods(
@@ -140,7 +138,7 @@ class WeaveNode(NodeNetwork):
         )
         self._daemon.before_connection = functools.partial(self._nodes.look_up, self._daemon)
         self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
-        self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
+        self._addresses = Addresses(allocator, self._daemon.update, self._addresses_lost)
         self._takeover = Takeover(
             self._name,
             self._nodes,
@@ -272,7 +270,7 @@ class WeaveNode(NodeNetwork):
             self.expose(address, skip_nat=False)
             env.ready(f"bridge {BRIDGE} is up with address {address}")
             self._connected.set()
-            group.create_task(self._renew_addresses(), name="weave.renewal")
+            group.create_task(self._renew_own_address(), name="weave.renewal")
 
     def _founding(self, env: RoleEnv) -> Founding:
         from podwire.agents.weave.node.founding import Founding
@@ -318,13 +316,13 @@ class WeaveNode(NodeNetwork):
         with contextlib.suppress(PeerError):
             await self._takeover.leave()
 
-    def _restart_ipam(self, idents: Sequence[str]) -> None:
-        """Restart IPAM after this peer gave its addresses away, or its Node was deleted."""
+    def _addresses_lost(self, idents: Sequence[str]) -> None:
+        """Replace the addresses that this peer gave away, or that another one has taken over."""
         if self._is_removed:
             return
-        self._dataplane.hide()
-        self._lost += idents
-        self._has_lost.set()
+        if EXPOSE in idents:
+            self._bridge_lost_address.set()
+        self._machine.renew_pods(self._pods.withdraw(idents))
 
     async def _own_address(self) -> Address:
         """An address for the node itself; ``weave reset`` cancels the requests that wait."""
@@ -334,14 +332,12 @@ class WeaveNode(NodeNetwork):
             except AddressError:
                 await asyncio.sleep(RETRY_S)
 
-    async def _renew_addresses(self) -> None:
-        """Get other addresses for the node and its pods when theirs are lost."""
+    async def _renew_own_address(self) -> None:
+        """Get another address for the bridge whenever it has lost its own."""
         while True:
-            await self._has_lost.wait()
-            self._has_lost.clear()
+            await self._bridge_lost_address.wait()
+            self._bridge_lost_address.clear()
             self.expose(await self._own_address(), skip_nat=False)
-            lost, self._lost = self._lost, []
-            self._machine.renew_pods([ident for ident in lost if ident != EXPOSE])
 
     def _mesh_event(self, event: Event) -> None:
         match event:

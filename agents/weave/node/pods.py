@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 import re
@@ -20,7 +21,6 @@ from podwire.emulator.net.addr import Prefix, format_ip, local_mac, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Collection
 
     from podwire.agents.kubelet.core.spec import PodSpec
@@ -31,6 +31,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
 
 IFNAME: Final = "eth0"
+# How long a pod waits for an address.  Until the plugin returns, the kubelet can neither report
+# the reason nor delete the pod.  Upstream waits for the kubelet's timeout of 4 minutes.
+ADDRESS_TIMEOUT_S: Final = 30.0
 # The ID of a sandbox.
 SANDBOX: Final = re.compile(r"[0-9a-f]{64}")
 # Upstream's configuration file, which users expect to find; the plugin does not read it.
@@ -106,13 +109,37 @@ class WeavePods:
         self._is_ready, self._connected = True, connected
 
     async def reclaim(self) -> None:
-        """Claim the addresses of running pods that the router's store has lost."""
+        """Claim the addresses of the bridge and of pods that the router's store has lost."""
         allocator = self._addresses.allocator
-        for container_id, (ip,) in [*self._pods.items()]:
-            if container_id in self._pods and container_id not in allocator.owned:
-                address = Address(parse_ip(ip), allocator.pool.length)
-                with contextlib.suppress(AddressError):
-                    await self._addresses.claim(container_id, address, later=True)
+        for ident, ip in self._in_use():
+            if (ident, ip) in self._in_use() and ident not in allocator.owned:
+                address = Address(ip, allocator.pool.length)
+                try:
+                    await self._addresses.claim(ident, address, later=True)
+                except AddressError:
+                    allocator.on_lost([ident])
+
+    def _in_use(self) -> list[tuple[str, int]]:
+        """Return the addresses of the pool that the bridge and the pods have, with their owners."""
+        pool = self._addresses.allocator.pool
+        of_bridge = [(EXPOSE, ip) for ip in self._dataplane.addresses if ip in pool]
+        return of_bridge + [(ident, parse_ip(ip)) for ident, (ip,) in self._pods.items()]
+
+    def withdraw(self, idents: Collection[str]) -> list[str]:
+        """Stop using the addresses that these owners have lost; return the sandboxes to replace.
+
+        Another pod may have such an address already, so this cannot wait until the kubelet has
+        stopped the containers, or until another address is free.
+        """
+        holds = self._addresses.allocator.holds
+        lost = [ident for ident, ip in self._in_use() if ident in idents and not holds(ident, ip)]
+        if EXPOSE in lost:
+            self._dataplane.hide()
+            # It was the gateway of all pods.
+            lost = [*self._pods]
+        for container_id in lost:
+            self._disconnect(container_id, f"cni-{container_id}")
+        return lost
 
     def wants(self) -> Wants:
         """The bridge port of each pod."""
@@ -143,22 +170,38 @@ class WeavePods:
                 f"dial tcp 127.0.0.1:{PORT}: connect: connection refused"
             )
         await self._gate.before_sync()
-        allocator = self._addresses.allocator
-        preferred = pod_address_of(pod.obj)
-        if preferred is not None and allocator.can_give(preferred):
-            await self._addresses.claim(container_id, Address(preferred, allocator.pool.length))
-        address = await self._addresses.allocate(container_id, allocator.pool)
-        if not self._dataplane.addresses:
-            # It was taken away (``weave hide``); pods need it as their gateway.
-            self._dataplane.expose(await self._addresses.allocate(EXPOSE, allocator.pool))
         try:
+            address = await self._obtain_address(container_id, pod)
             await self._policies.add_pod(pod.obj, format_ip(address.ip))
+            result = self._pods[container_id] = PodAddress(format_ip(address.ip))
+            is_held = self._addresses.allocator.holds(container_id, address.ip)
+            if not (is_held and self._dataplane.addresses):
+                raise CniError("the pod or the bridge lost its address during the setup")
             self._connect(container_id, netns, address)
         except PodwireError:
             await self.delete(container_id, netns)
             raise
-        result = self._pods[container_id] = PodAddress(format_ip(address.ip))
         return result
+
+    async def _obtain_address(self, container_id: str, pod: PodSpec) -> Address:
+        """Allocate a pod's address, if possible its former one; raises PodwireError."""
+        allocator = self._addresses.allocator
+        preferred = pod_address_of(pod.obj)
+        if preferred is not None and allocator.can_give(preferred):
+            await self._addresses.claim(container_id, Address(preferred, allocator.pool.length))
+        try:
+            async with asyncio.timeout(ADDRESS_TIMEOUT_S):
+                address = await self._addresses.allocate(container_id, allocator.pool)
+                if not self._dataplane.addresses:
+                    # It was taken away (``weave hide``); pods need it as their gateway.
+                    self._dataplane.expose(await self._addresses.allocate(EXPOSE, allocator.pool))
+        except TimeoutError:
+            if allocator.reaches_all_donors():
+                reason = f"no IP addresses available in range {allocator.pool}"
+            else:
+                reason = "the peers with free addresses are unreachable; see 'weave status ipam'"
+            raise CniError(f"unable to allocate IP address: {reason}") from None
+        return address
 
     def _connect(self, container_id: str, netns: str, address: Address) -> None:
         root, pod, mtu = self._kernel.root, self._kernel.netns(netns), self._dataplane.mtu
@@ -175,15 +218,17 @@ class WeavePods:
 
     async def delete(self, container_id: str, netns: str) -> None:
         """Undo ``add``; missing parts are no error."""
+        self._disconnect(container_id, netns)
+        with contextlib.suppress(AddressError):
+            self._addresses.delete(container_id)
+
+    def _disconnect(self, container_id: str, netns: str) -> None:
         if netns in self._kernel.netns_names():
             pod = self._kernel.netns(netns)
             if any(link.name == IFNAME for link in pod.links()):
                 pod.link_del(IFNAME)
-        for ip, _ in self._addresses.allocator.owned.get(container_id, ()):
-            self._policies.delete_pod(format_ip(ip))
-        with contextlib.suppress(AddressError):
-            self._addresses.delete(container_id)
-        self._pods.pop(container_id, None)
+        if connected := self._pods.pop(container_id, None):
+            self._policies.delete_pod(connected.ip)
 
     async def collect(self, live: Collection[str]) -> tuple[str, ...]:
         """Release the addresses of sandboxes that are not in ``live``; returns their IDs."""

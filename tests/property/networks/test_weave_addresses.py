@@ -73,3 +73,31 @@ def test_no_address_is_given_twice_and_rings_become_equal(seed: int, votes: bool
             for addresses in node.owned.values()
             for ip, _ in addresses
         )
+
+
+@settings(max_examples=examples(20))
+@given(st.integers(0, 2**32))
+def test_duplicates_from_a_takeover_during_a_partition_end_with_it(seed: int) -> None:
+    mesh = Mesh(seed)
+    nodes = [mesh.add(number, int(number == 0), POOL) for number in range(4)]
+    lost: list[str] = []
+    for node in nodes:
+        node.allocator.on_lost = lost.extend
+        node.allocate(node.nickname)
+        mesh.run()
+    mesh.gossip()
+    taker, near, returned, far = mesh.rng.sample(nodes, 4)
+    mesh.part([(taker.name, near.name), (returned.name, far.name)])
+    assert taker.allocator.take_over(returned.nickname)
+    for number in range(mesh.rng.randint(10, 80)):
+        mesh.rng.choice(nodes).allocate(f"pod-{number}")
+        mesh.run()
+    running = {ident for node in nodes for ident in node.allocator.owned}
+
+    mesh.part([])
+    for _ in range(3):
+        mesh.gossip()
+    kept = set(mesh.owned().values())
+    assert running - kept == running & set(lost)
+    for node in nodes:
+        assert node.allocator.ring.owned_by(node.name) == taker.allocator.ring.owned_by(node.name)

@@ -24,7 +24,7 @@ from podwire.agents.weave.core.ipam.messages import (
 )
 from podwire.agents.weave.core.ipam.payloads import Payloads
 from podwire.agents.weave.core.ipam.requests import AddressError, Allocation, Claim, Request
-from podwire.agents.weave.core.ipam.ring import Ring, RingError, TakenOverError
+from podwire.agents.weave.core.ipam.ring import Ring, RingError
 from podwire.agents.weave.core.ipam.storage import Address, Stored, emit_stored, parse_stored
 from podwire.agents.weave.core.ipam.vote import Vote
 from podwire.agents.weave.core.mesh.names import find_name, format_name
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.weave.core.channel import ChannelSender
-    from podwire.agents.weave.core.ipam.messages import NodeClaims, RingState
+    from podwire.agents.weave.core.ipam.messages import NodeClaims
     from podwire.agents.weave.core.ipam.requests import ResultCallback
 
 CHANNEL: Final = "IPallocation"
@@ -121,12 +121,7 @@ class Allocator(Holdings):
 
     # -- requests of this node ---------------------------------------------------------------------
 
-    def allocate(
-        self,
-        ident: str,
-        subnet: Prefix,
-        callback: ResultCallback,
-    ) -> Allocation:
+    def allocate(self, ident: str, subnet: Prefix, callback: ResultCallback) -> Allocation:
         """Give ``ident`` an address in a subnet, unless it has one; ``lookup`` then has it."""
         request = Allocation(ident, callback, "Allocate", subnet)
         self._begin(request, self.waiting, self._try_allocation)
@@ -148,6 +143,11 @@ class Allocator(Holdings):
     def can_give(self, ip: int) -> bool:
         """Whether a claim of this address would succeed immediately."""
         return self.ring.owner(ip) == self._node.name and self.holder(ip) is None
+
+    def reaches_all_donors(self) -> bool:
+        """Whether there is a ring, and all peers with free addresses are reachable."""
+        donors = (entry.peer for entry in self.ring.entries if entry.free)
+        return self.has_ring and all(map(self._mesh.peers.get, donors))
 
     def prime(self, callback: ResultCallback) -> Request:
         """Complete the request as soon as there is a ring."""
@@ -250,9 +250,7 @@ class Allocator(Holdings):
             elif holder == request.ident:
                 request.finish()
             else:
-                request.finish(
-                    AddressError(f"address {format_ip(ip)} is already owned by {holder}")
-                )
+                self.reject(request, f"address {format_ip(ip)} is already owned by {holder}")
             return True
         if wanted not in self._requested:
             if self._send(owner, UnicastKind.SPACE_REQUEST, emit_range(wanted)):
@@ -268,12 +266,8 @@ class Allocator(Holdings):
 
     def _deny(self, request: Claim, owner: int) -> None:
         nickname = f" ({self.nicknames[owner]})" if owner in self.nicknames else ""
-        request.finish(
-            AddressError(
-                f"address {format_ip(request.address.ip)} is owned by other peer "
-                f"{format_name(owner)}{nickname}"
-            )
-        )
+        ip, peer = format_ip(request.address.ip), format_name(owner)
+        self.reject(request, f"address {ip} is owned by other peer {peer}{nickname}")
 
     def _try_waiting(self) -> None:
         """Retry all pending requests; claims go first, as they need particular addresses."""
@@ -416,14 +410,16 @@ class Allocator(Holdings):
             raise MeshError(f"IPallocation: {error}") from None
         names = received.nicknames or {}
         if received.ring is not None:
+            nicknames = {**self.nicknames, **names}
             try:
-                changed = self._merge(received.ring, {**self.nicknames, **names})
+                changed = self.ring.merge(received.ring, self.space.is_used, nicknames)
             except RingError as error:
                 self.conflict = str(error)
                 raise
             self.conflict = ""
             if changed:
                 self._ring_changed()
+                self.lose(self.outside_own_ranges(self.pool))
             self._payloads.ring_merged(data)
             self._try_waiting()
         elif self.ring.entries:
@@ -440,17 +436,6 @@ class Allocator(Holdings):
         for call in self._on_heard:
             call()
         self._on_heard.clear()
-
-    def _merge(self, ring: RingState, nicknames: Mapping[int, str]) -> bool:
-        """Merge a ring; if others have taken over what this peer owned, start again with theirs."""
-        try:
-            return self.ring.merge(ring, self.space.is_used, nicknames)
-        except TakenOverError:
-            self._payloads = Payloads(self._wall_time)
-            self.ring.entries = []
-            self._ring_changed()
-            self.lose_all()
-            return self.ring.merge(ring, self.space.is_used, nicknames)
 
     def _learn_nicknames(self, names: Mapping[int, str]) -> None:
         owners = self.ring.peers()
@@ -506,6 +491,6 @@ class Allocator(Holdings):
         recipients = [peer for peer in others if self._mesh.peers.get(peer)] or others
         if recipients and self.ring.transfer(self._node.name, recipients[0]):
             self._ring_changed()
-            self.lose_all()
+            self.lose([*self.owned])
             self.announce()
         self._store()

@@ -11,6 +11,7 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from podwire.agents.weave.core.ipam.requests import Claim
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.emulator.net.addr import Prefix
 
@@ -31,12 +32,31 @@ class Holdings:
             for ip, _ in addresses:
                 self.space.use(ip)
 
-    def lose_all(self) -> None:
-        """Drop all allocations, because this peer no longer owns any range."""
-        lost = [*self.owned]
-        self.owned.clear()
-        if lost:
-            self.on_lost(lost)
+    def lose(self, idents: Sequence[str]) -> None:
+        """Drop the allocations of containers that still use them, and report that."""
+        for ident in idents:
+            for ip, _ in self.owned.pop(ident):
+                self.space.release(ip)
+        if idents:
+            self.on_lost(idents)
+
+    def outside_own_ranges(self, pool: Prefix) -> list[str]:
+        """Return the containers with an address of the pool that another peer owns."""
+        return [
+            ident
+            for ident, addresses in self.owned.items()
+            if any(ip in pool and ip not in self.space for ip, _ in addresses)
+        ]
+
+    def reject(self, claim: Claim, reason: str) -> None:
+        """Fail a claim; if it has succeeded in advance, its container uses the address by now."""
+        if claim.is_answered:
+            self.on_lost([claim.ident])
+        claim.finish(AddressError(reason))
+
+    def holds(self, ident: str, ip: int) -> bool:
+        """Return whether an address is allocated to ``ident``."""
+        return any(address.ip == ip for address in self.owned.get(ident, ()))
 
     def lookup(self, ident: str, subnet: Prefix) -> tuple[Address, ...]:
         """The addresses that ``ident`` has in a subnet."""
@@ -44,10 +64,7 @@ class Holdings:
 
     def holder(self, ip: int) -> str | None:
         """Return the container that has an address."""
-        for ident, addresses in self.owned.items():
-            if any(address.ip == ip for address in addresses):
-                return ident
-        return None
+        return next((ident for ident in self.owned if self.holds(ident, ip)), None)
 
     def give(self, ident: str, address: Address) -> None:
         """Give a container one more address."""

@@ -2,7 +2,11 @@
 
 Entries split the range into segments.  Only the owner of a segment changes its entry, and each
 change increases the version, so copies can be merged in any order.  An owner donates addresses by
-naming a new owner, and no peer takes a segment in which addresses are in use.
+naming a new owner.
+
+The exception is a peer that returns during a partition, after another one has taken over from it:
+both then allocate and donate the same addresses.  Upstream rejects such rings, so the duplicates
+stay.  Here they merge like any others, and a peer can lose addresses that are in use.
 """
 
 from __future__ import annotations
@@ -30,10 +34,6 @@ TAKEOVER: Final = 10_000
 
 class RingError(MeshError):
     """A received ring cannot be merged with this one; the message is upstream's."""
-
-
-class TakenOverError(RingError):
-    """Other peers have taken over ranges in which this peer has allocated addresses."""
 
 
 class Ring:
@@ -189,10 +189,6 @@ class Ring:
                 f"ours: {format_range(self.addresses)})"
             )
         merged = self._merged(other.entries, is_used)
-        try:
-            self._check(merged, self.addresses)
-        except RingError as error:
-            raise RingError(f"Merge of incoming data causes: {error}") from None
         changed = merged != self.entries
         self.entries = merged
         self.seeds = self.seeds or other.seeds
@@ -217,34 +213,16 @@ class Ring:
                 )
 
     def _merged(self, others: Sequence[Entry], is_used: Use) -> list[Entry]:
-        mine = {entry.token: at for at, entry in enumerate(self.entries)}
-        theirs = {entry.token: entry for entry in others}
-        merged: list[Entry] = []
-        # The own entry whose range the next token is in, if it was kept.
-        around: Entry | None = None
-        for token in sorted(mine.keys() | theirs.keys()):
-            if token not in mine:
-                entry = theirs[token]
-                if around is not None and around.peer == self._peer != entry.peer:
-                    end = min((known for known in mine if known > token), default=None)
-                    if end is None or is_used([AddressRange(token, end)]):
-                        raise RingError(
-                            f"Peer {format_name(entry.peer)} says it owns the IP range from "
-                            f"{format_ip(token)}, which I think I own"
-                        )
-                around = None
-            else:
-                own = self.entries[mine[token]]
-                ranges = self._ranges(token, self._end(self.entries, mine[token]))
-                entry = own
-                if token in theirs:
-                    entry = self._newer(own, theirs[token], functools.partial(is_used, ranges))
-                around = entry if entry.peer == own.peer else None
-            merged.append(entry)
+        by_token = {entry.token: entry for entry in others}
+        for at, own in enumerate(self.entries):
+            ranges = self._ranges(own.token, self._end(self.entries, at))
+            other = by_token.get(own.token, own)
+            by_token[own.token] = self._newer(own, other, functools.partial(is_used, ranges))
+        merged = [by_token[token] for token in sorted(by_token)]
         for at, entry in enumerate(merged):
-            # A range that was split without an address in use now has fewer free ones.
+            # A range that the other ring splits has fewer free addresses.
             size = self._size(entry.token, self._end(merged, at))
-            if entry.peer == self._peer and entry.free > size:
+            if entry.free > size:
                 merged[at] = entry._replace(free=size)
         return merged
 
@@ -256,22 +234,16 @@ class Ring:
         if mine.version == other.version:
             if mine.peer == other.peer:
                 return mine
-            if is_mine and is_used():
+            if is_mine and mine.version >= TAKEOVER and is_used():
+                # Two peers have run ``weave rmpeer``, which splits upstream's mesh too.
                 raise RingError(
                     f"Inconsistent entries for {format_ip(mine.token)}: owned by "
                     f"{format_name(mine.peer)} but incoming message says {format_name(other.peer)}"
                 )
-            return mine if mine.free >= other.free else other
-        if not is_mine:
-            return other
-        if other.peer == self._peer:
+            return max(mine, other, key=lambda entry: (entry.free, -entry.peer))
+        if is_mine and other.peer == self._peer:
             # An earlier run of this peer sent more than was stored.
             return mine._replace(version=other.version + 1)
-        if is_used():
-            raise TakenOverError(
-                f"Received update for IP range I own at {format_ip(mine.token)} v{mine.version}: "
-                f"incoming message says owner {format_name(other.peer)} v{other.version}"
-            )
         return other
 
 

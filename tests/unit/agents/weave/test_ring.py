@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.weave.core.ipam.messages import AddressRange, Entry, RingState
-from podwire.agents.weave.core.ipam.ring import Ring, RingError
+from podwire.agents.weave.core.ipam.ring import TAKEOVER, Ring, RingError
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -118,22 +118,10 @@ def test_merging_without_addresses_in_use(
             "Entry 10.40.0.0-10.32.0.0 reporting too much free space: 524289 > 524288",
         ),
         (
-            [MINE, Entry(HALF, ME, 0, 0)],
-            [Entry(HALF - 8, OTHER, 0, 8)],
-            "Peer 00:00:00:00:00:02 says it owns the IP range from 10.39.255.248, "
-            "which I think I own",
-        ),
-        (
-            [MINE],
-            [Entry(START, OTHER, 5, 11)],
+            [MINE._replace(version=TAKEOVER)],
+            [Entry(START, OTHER, TAKEOVER, 11)],
             "Inconsistent entries for 10.32.0.0: owned by 00:00:00:00:00:01 "
             "but incoming message says 00:00:00:00:00:02",
-        ),
-        (
-            [MINE],
-            [Entry(START, OTHER, 6, 3)],
-            "Received update for IP range I own at 10.32.0.0 v5: "
-            "incoming message says owner 00:00:00:00:00:02 v6",
         ),
     ],
 )
@@ -143,11 +131,6 @@ def test_what_cannot_be_merged(own: list[Entry], other: list[Entry], error: str)
         ring.merge(told(*other), used, {})
     assert str(caught.value) == error
     assert ring.entries == own
-
-
-def test_a_range_after_my_last_entry_is_rejected_even_if_it_is_free() -> None:
-    with pytest.raises(RingError, match=r"from 10\.40\.0\.0, which I think I own"):
-        make_ring(MINE).merge(told(Entry(HALF, OTHER, 0, 0)), unused, {})
 
 
 def test_other_seeds_and_ranges_are_rejected() -> None:

@@ -317,12 +317,12 @@ def test_only_owners_get_a_nickname_beyond_the_limit(monkeypatch) -> None:
     assert node.allocator.nicknames == {1: "n1", 4: "n4", 2: "n2"}
 
 
-def test_a_peer_whose_used_range_was_taken_over_loses_all_its_addresses() -> None:
+def test_a_peer_whose_used_range_was_taken_over_loses_the_addresses_in_it() -> None:
     node = Node((16, 1, 0, 4), (20, 1, 0, 4), (24, 2, 0, 8))
     node.claim("a", 17)
     node.claim("b", 21)
     node.hear((16, 2, 10_000, 4), (20, 1, 0, 4), (24, 2, 0, 8))
-    assert (node.lost, node.held(), 21 in node.allocator.space) == ([["a", "b"]], {}, False)
+    assert (node.lost, node.held(), 21 in node.allocator.space) == ([["a"]], {"b": [21]}, True)
 
 
 def test_a_takeover_counts_the_addresses_that_stay_free_and_serves_waiting_requests() -> None:
@@ -385,3 +385,12 @@ def test_a_claim_also_starts_the_vote() -> None:
     node = Node(quorum=1)
     node.claim("a", 20)
     assert (node.answers, node.held()) == (["ok"], {"a": [20]})
+
+
+def test_a_claim_that_fails_after_it_succeeded_in_advance_is_reported_as_lost() -> None:
+    node = Node(*HALVES)
+    node.reachable.clear()
+    node.claim("a", 25, later=True)
+    while node.allocator.claims:
+        node.allocator.retry()
+    assert node.lost == [["a"]]

@@ -12,7 +12,6 @@ from podwire.agents.weave.core.ipam.ring import (
     TAKEOVER,
     Ring,
     RingError,
-    TakenOverError,
     format_range,
 )
 
@@ -108,14 +107,17 @@ def test_a_poor_donor_is_asked_first_if_it_draws_a_high_enough_number() -> None:
         ((2, 5, 4), (3, 5, 4), [17], (2, 5, 4)),
         ((2, 5, 4), (3, 5, 5), [], (3, 5, 5)),
         ((1, 5, 4), (3, 5, 5), [], (3, 5, 5)),
-        ((1, 5, 4), (3, 5, 5), [17], RingError),
+        ((3, 5, 4), (2, 5, 4), [], (2, 5, 4)),
+        ((1, 5, 4), (3, 5, 5), [17], (3, 5, 5)),
+        ((1, TAKEOVER, 4), (3, TAKEOVER, 5), [], (3, TAKEOVER, 5)),
+        ((1, TAKEOVER, 4), (3, TAKEOVER, 5), [17], RingError),
         ((1, 5, 4), (1, 5, 5), [17], (1, 5, 4)),
         ((1, 5, 4), (1, 8, 9), [17], (1, 9, 4)),
         ((1, 5, 4), (3, 6, 9), [], (3, 6, 9)),
-        ((1, 5, 4), (3, 6, 9), [17], TakenOverError),
+        ((1, 5, 4), (3, 6, 9), [17], (3, 6, 9)),
     ],
 )
-def test_the_higher_version_wins_but_never_takes_addresses_in_use(
+def test_the_higher_version_wins_and_only_two_equal_takeovers_conflict(
     mine, theirs, used, result
 ) -> None:
     ring = ring_of((16, *mine))
@@ -128,20 +130,11 @@ def test_the_higher_version_wins_but_never_takes_addresses_in_use(
         assert (caught.type, ring.entries) == (result, [(16, *mine)])
 
 
-@pytest.mark.parametrize(
-    ("owner", "used", "is_accepted"),
-    [(2, [19], True), (2, [20], False), (2, [23], False), (2, [24], True), (1, [20], True)],
-)
-def test_another_peer_may_split_an_own_range_only_where_no_address_is_in_use(
-    owner, used, is_accepted
-) -> None:
-    ring = ring_of((16, 1, 0, 7), (24, 3, 0, 0), (28, 1, 0, 0))
-    if is_accepted:
-        merge(ring, (20, owner, 0, 4), used=used)
-        assert ring.entries[:3] == [(16, 1, 0, 4), (20, owner, 0, 4), (24, 3, 0, 0)]
-    else:
-        with pytest.raises(RingError, match=r"says it owns the IP range from 0\.0\.0\.20,"):
-            merge(ring, (20, owner, 0, 4), used=used)
+@pytest.mark.parametrize("owner", [1, 3])
+def test_another_ring_may_split_any_range_even_if_its_addresses_are_in_use(owner) -> None:
+    ring = ring_of((16, owner, 0, 15))
+    merge(ring, (20, 2, 0, 4), used=[20])
+    assert ring.entries == [(16, owner, 0, 4), (20, 2, 0, 4)]
 
 
 def test_a_range_that_arrives_as_a_gift_may_already_be_split() -> None:
@@ -158,7 +151,6 @@ def test_a_range_that_arrives_as_a_gift_may_already_be_split() -> None:
         ([(15, 2, 0, 0), (20, 2, 0, 0)], "Token is out of range"),
         ([(16, 2, 0, 0), (20, 2, 0, 0), (32, 2, 0, 0)], "Token is out of range"),
         ([(18, 2, 0, 0), (28, 2, 0, 7)], "Entry .* reporting too much free space: 7 > 6"),
-        ([(31, 2, 0, 0)], "Merge of incoming data causes: .* 16 > 15"),
     ],
 )
 def test_an_invalid_ring_changes_nothing(entries, reason) -> None:
