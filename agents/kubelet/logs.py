@@ -291,7 +291,8 @@ def drop_old_runs(directory: str, current: int) -> None:
     for name in _names(directory):
         number = name.partition(".")[0]
         if number.isdigit() and int(number) <= current - KEPT_RUNS:
-            with contextlib.suppress(FileNotFoundError):
+            # A log that cannot be removed must not keep its container from starting.
+            with contextlib.suppress(OSError):
                 os.unlink(f"{directory}/{name}")
 
 
