@@ -415,14 +415,16 @@ class ClusterFaults(ClusterObjects):
         The block starts when ``node`` is cordoned and its pods begin to terminate.  Evictions that
         a PodDisruptionBudget rejects are retried every 5 seconds during the block.  Pods without a
         controller, those of DaemonSets, and those of the test's sessions stay.  A node that was
-        already cordoned stays cordoned.
+        already cordoned stays cordoned.  In an attached cluster, other users' finished pods stay.
 
         Raises ``UsageError`` for an unknown node.
         """
 
-        def is_chosen(pod: disruptions.Pod) -> bool:
+        async def is_chosen(pod: disruptions.Pod) -> bool:
             is_client = (namespace_of(pod), name_of(pod)) in self._chaos.client_pods
-            return controller_of(pod) is not None and not is_client
+            if is_client or controller_of(pod) is None:
+                return False
+            return await self._machines.may_delete(self._api.client, pod)
 
         _, target = await self._plan_disruption("drain", node, "default")
         on_evict = functools.partial(self._note_disrupted, "drain: evicted")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from podwire.emulator.testing.cluster_objects import ClusterObjects
 
@@ -19,15 +19,15 @@ async def sysctl(
 ) -> AsyncGenerator[None]:
     """See ``Cluster.sysctl``."""
     read = ("sysctl", "-n", name)
-    before = await _output(cluster, node, *read)
-    restore = ("sysctl", "-w", f"{name}={before.strip()}")
+
+    async def current() -> str:
+        return (await _output(cluster, node, *read)).strip()
+
+    restore = ("sysctl", "-w", f"{name}={await current()}")
     on_restored = cluster._machines.note_setting(node, read, str(value), restore)
     await _output(cluster, node, "sysctl", "-w", f"{name}={value}")
-    try:
+    async with _restoring(cluster, node, current, restore, on_restored):
         yield
-    finally:
-        await _restore(cluster, node, *restore)
-        on_restored()
 
 
 @contextlib.asynccontextmanager
@@ -36,20 +36,37 @@ async def mtu(
 ) -> AsyncGenerator[None]:
     """See ``Cluster.mtu``."""
     read, write = ("ip", "link", "show", interface), ("ip", "link", "set", "dev", interface, "mtu")
-    before = (await _output(cluster, node, *read)).partition(" mtu ")[2].split()[0]
-    on_restored = cluster._machines.note_setting(node, read, f"mtu {size}", (*write, before))
+
+    async def current() -> str:
+        return (await _output(cluster, node, *read)).partition(" mtu ")[2].split()[0]
+
+    restore = (*write, await current())
+    on_restored = cluster._machines.note_setting(node, read, f"mtu {size}", restore)
     await _output(cluster, node, *write, str(size))
+    async with _restoring(cluster, node, current, restore, on_restored):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def _restoring(
+    cluster: ClusterObjects,
+    node: str,
+    current: Callable[[], Awaitable[str]],
+    restore: Sequence[str],
+    on_restored: Callable[[], None],
+) -> AsyncGenerator[None]:
+    """Restore a setting after the block, unless the node was removed in the meantime.
+
+    In an attached cluster, a value that has changed again is the user's, and stays.
+    """
+    own = await current() if cluster._machines.run_id else None
     try:
         yield
     finally:
-        await _restore(cluster, node, *write, before)
+        exists = node not in cluster._removed_nodes or cluster._machines.find(node) is not None
+        if exists and (own is None or await current() == own):
+            await _output(cluster, node, *restore)
         on_restored()
-
-
-async def _restore(cluster: ClusterObjects, node: str, *argv: str) -> None:
-    """Run the command that restores a setting, unless the node was removed in the meantime."""
-    if node not in cluster._removed_nodes or cluster._machines.find(node) is not None:
-        await _output(cluster, node, *argv)
 
 
 async def _output(cluster: ClusterObjects, node: str, *argv: str) -> str:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli.faults.inject import add_namespace_option, warn_about_lost
 from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.cluster.client.faults import failed_servers
 from podwire.emulator.cluster.client.status import lost_machines
 from podwire.emulator.cluster.faults.targets import split_names
+from podwire.emulator.cluster.state.contents import has_attached_runs
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
     import argparse
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,7 +68,8 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
         others = f" (active link faults: {links})" if links else ""
         raise UsageError(f"heal: no fault is active at {where}{others}")
     if not faults:
-        print("; ".join(["nothing to heal", *lost_machines(status)]))
+        if not await _heal_leftovers(status):
+            print("; ".join(["nothing to heal", *lost_machines(status)]))
         return 0
     try:
         await injector.heal(faults)
@@ -81,4 +87,21 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
                 print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
     if any(fault not in names for fault in faults):
         await warn_about_lost(cluster, status)
+    if args.machines is None:
+        await _heal_leftovers(after)
     return 0
+
+
+async def _heal_leftovers(status: ClusterStatus) -> bool:
+    """Undo what killed attached tests have done to nodes; return whether there was anything."""
+    directory = status.get("directory")  # a cluster in virtual time has none
+    if not directory or not has_attached_runs(Path(directory)):
+        return False
+    from podwire.emulator.testing.attached.leftovers import heal_leftovers
+
+    outcome = await heal_leftovers(status)
+    for name in outcome.removed:
+        print(printable(f"healed: {name}, which an attached test left"))
+    for problem in outcome.problems:
+        print(printable(f"warning: {problem}"), file=sys.stderr)
+    return bool(outcome.removed or outcome.problems)

@@ -11,6 +11,7 @@ import contextlib
 import datetime
 import json
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
@@ -29,7 +30,7 @@ from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines,
 from podwire.emulator.cluster.client.storage_health import disk_faults
 from podwire.emulator.cluster.client.topology import active_faults, events_of
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
-from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.contents import ROSTER, has_attached_runs
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.host.control.interconnect import InterconnectClient, lost_text
@@ -146,6 +147,10 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     check_programs(status["controlplane"])
     await add_bgp_sessions(machines_of(status))
     status["faults"] = disk_faults(status["directory"])
+    if has_attached_runs(Path(status["directory"])):
+        from podwire.emulator.testing.attached.leftovers import describe_leftovers
+
+        status["leftovers"] = describe_leftovers(status)
     active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
     for value, each in zip(status["cuts"], active, strict=True):
@@ -237,6 +242,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())
     ]
     faults += status["faults"]
+    faults += status.get("leftovers", ())
     if faults:
         print("", *map(printable, faults), sep="\n")
     print(f"\nkubeconfig: {status['kubeconfig']}")

@@ -16,7 +16,7 @@ from podwire.emulator.kube.client.resource import NODES, PODS
 from podwire.emulator.net.faults import Target
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
@@ -111,14 +111,17 @@ async def set_cordon(client: RestClient, node: str, *, is_cordoned: bool) -> boo
 
 @contextlib.asynccontextmanager
 async def draining(
-    client: RestClient, node: str, is_chosen: Callable[[Pod], bool], on_evict: Callable[[Pod], None]
+    client: RestClient,
+    node: str,
+    is_chosen: Callable[[Pod], Awaitable[bool]],
+    on_evict: Callable[[Pod], None],
 ) -> AsyncGenerator[None]:
     """Keep a node cordoned, and evict the chosen pods as soon as their budgets allow it."""
     over = asyncio.Event()
 
     async def evict_all() -> bool:
         pods = await pods_to_drain(client, node)
-        pods = [pod for pod in pods if is_chosen(pod) and not is_deleting(pod)]
+        pods = [pod for pod in pods if not is_deleting(pod) and await is_chosen(pod)]
         evicted = [pod for pod in pods if not await evict(client, pod)]
         for pod in evicted:
             on_evict(pod)

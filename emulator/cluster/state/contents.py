@@ -29,6 +29,8 @@ SWITCHES: Final = "switches"
 ADDRESSES: Final = "addresses"
 # What tests with ``Cluster.attach`` have changed, until it is undone.
 ATTACHED: Final = "attached"
+# How the name of each test's directory in there begins.
+ATTACHED_RUN: Final = "run-"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"
 # The machines of a cluster with ``--listen``, and their nodes.
@@ -99,6 +101,11 @@ def foreign_entry(directory: Path) -> str | None:
 
 def _has_files(path: Path) -> bool:
     return not path.is_dir() or any(files for _, _, files in os.walk(path))
+
+
+def has_attached_runs(directory: Path) -> bool:
+    """Return whether a test is attached to the cluster, or has left something in it."""
+    return any((directory / ATTACHED).glob(f"{ATTACHED_RUN}*"))
 
 
 def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:

@@ -189,6 +189,8 @@ class ClusterStatus(TypedDict):
     # Added by ``podwire status``: problems of the host, and the injected faults.
     faults: NotRequired[list[str]]
     cuts: NotRequired[list[dict[str, Any]]]
+    # Also added by it: what attached tests have left that are no longer running.
+    leftovers: NotRequired[list[str]]
     # Separately started nodes that were stopped, until their Node objects are deleted.
     stopped: NotRequired[list[ComponentStatus]]
 

@@ -4,4 +4,6 @@ A *run* lasts from attaching to detaching.  Before it changes the cluster, it wr
 ``entries`` into its ``ledger``: the ``recorder`` does so for the ``requests`` to the API server,
 which other programs send through the ``proxy``, and ``faults`` does so for injected faults.  The
 ``cleanup`` undoes the ledgers of all runs that have ended, whether they detached or were killed.
+It spares what ``keeping`` takes for the user's work, given a ``survey`` and each object's
+``writers``.  The command line reports and heals the ``leftovers`` of killed runs.
 """

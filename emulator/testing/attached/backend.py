@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import sys
 import time
 from concurrent.futures import Future
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import abridged
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import (
@@ -30,7 +32,7 @@ from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.topology import Topology
-from podwire.emulator.testing.attached.cleanup import clean_up
+from podwire.emulator.testing.attached.cleanup import Outcome, clean_up
 from podwire.emulator.testing.attached.entries import KernelSetting
 from podwire.emulator.testing.attached.faults import RecordingInjector
 from podwire.emulator.testing.attached.ledger import Ledger, exclusive_turn
@@ -107,7 +109,7 @@ class Attached(RealTime):
         # The user may have selected another context in the file.
         self._config = KubeConfig.from_file(status["kubeconfig"], self._name)
         async with exclusive_turn(self._ledgers):
-            self._warn(await clean_up(self._name, self._config, self._ledgers))
+            self._report(await clean_up(self._name, self._config, self._ledgers))
             status = await fetch_status(self._name)
             self.has_dns = await self._finds_dns(status)
             self._own, self._initial = Ledger.begin(self._ledgers), status
@@ -146,18 +148,28 @@ class Attached(RealTime):
             proxy.close()
         if ledger is not None:
             self._detached.set_result(None)
-            ledger.end()
-            if self._ledgers.exists():  # otherwise the user has removed the cluster
-                self._warn(run_blocking(self._clean_up()))
+            self._report(run_blocking(self._clean_up(ledger)))
 
-    async def _clean_up(self) -> list[str]:
+    async def _clean_up(self, ledger: Ledger) -> Outcome:
         try:
+            if not self._ledgers.exists():  # the user has removed the cluster
+                return Outcome()
+            ledger.note_detached()
             async with exclusive_turn(self._ledgers):
-                return await clean_up(self._name, self._config, self._ledgers)
+                outcome = await clean_up(self._name, self._config, self._ledgers, ledger)
+                ledger.end()  # before the turn of a run that shares an entry
+                return outcome
         except (PodwireError, OSError) as error:
-            return [f"could not clean up: {error}; the next attached run will try again"]
+            problem = f"could not clean up: {error}; the next attached run will try again"
+            return Outcome(problems=[problem])
+        finally:
+            ledger.end()
 
-    def _warn(self, problems: Sequence[str]) -> None:
+    def _report(self, outcome: Outcome) -> None:
+        for name in outcome.removed:
+            text = f"cluster {self._name!r}: removed {name}, which an earlier attached test left"
+            print(printable(text), file=sys.stderr)
+        problems = outcome.problems
         for problem in problems[:MAX_NAMED]:
             show_warning(f"cluster {self._name!r}: {problem}", RuntimeWarning)
         if rest := problems[MAX_NAMED:]:
@@ -250,6 +262,10 @@ class Attached(RealTime):
     async def owns(self, api: RestClient, obj: Object) -> bool:
         """See ``Machines``."""
         return await Recorder(self._ledger, api).owns(obj)
+
+    async def may_delete(self, api: RestClient, obj: Object) -> bool:
+        """See ``Machines``."""
+        return await Recorder(self._ledger, api).may_delete(obj)
 
     def note_setting(
         self, node: str, read: Sequence[str], words: str, restore: Sequence[str]

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status, machines_of
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import uid_of
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.attached import removal
 from podwire.emulator.testing.attached.entries import (
@@ -22,12 +25,14 @@ from podwire.emulator.testing.attached.entries import (
     is_needed,
     undo_order,
 )
-from podwire.emulator.testing.attached.faults import heal_machines, heal_stored
+from podwire.emulator.testing.attached.faults import faults_left_by, heal_left
+from podwire.emulator.testing.attached.keeping import reasons_to_keep
 from podwire.emulator.testing.attached.ledger import Ledger
+from podwire.emulator.testing.attached.survey import candidates_of, possible_dependents
 from podwire.emulator.testing.commands import run_on_node
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -38,82 +43,173 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 70.0
 
 
+@dataclass
+class Outcome:
+    """What a cleanup has to tell the user."""
+
+    # What earlier runs had left, and is now gone.
+    removed: list[str] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+
 class _Item(NamedTuple):
     ledger: Ledger
     key: str
     entry: Entry
+    # See ``keeping``.
+    is_late: bool
 
 
-async def clean_up(cluster: str, config: KubeConfig, directory: Path) -> list[str]:
-    """Undo what no live run relies on, and return the problems; needs ``exclusive_turn``."""
+async def clean_up(
+    cluster: str,
+    config: KubeConfig,
+    directory: Path,
+    detaching: Ledger | None = None,
+    is_chosen: Callable[[Entry], bool] = lambda _: True,
+) -> Outcome:
+    """Undo the chosen entries that no live run relies on; needs ``exclusive_turn``.
+
+    ``detaching`` is the caller's own ledger.  It is still locked, so that nobody else takes it for
+    that of a killed run.
+    """
     live, ended = Ledger.read_all(directory)
+    if detaching is not None:
+        live = [ledger for ledger in live if ledger.run != detaching.run]
+        ended.append(detaching)
     in_use = [entry for ledger in live for entry in ledger.entries.values()]
     items = [
-        _Item(ledger, key, entry)
+        _Item(ledger, key, entry, _is_late(ledger, entry, detaching))
         for ledger in ended
         for key, entry in ledger.entries.items()
-        if not is_needed(entry, in_use)
+        if is_chosen(entry) and not is_needed(entry, in_use)
     ]
     items.sort(key=lambda item: undo_order(item.entry))
-    problems = []
+    outcome = Outcome()
     async with RestClient(config, user_agent="podwire-test") as client:
         for _, group in itertools.groupby(items, lambda item: undo_order(item.entry)[0]):
-            step = _Step(client, await fetch_status(cluster), [*group])
-            problems += await step.run()
+            step = _Step(client, await fetch_status(cluster), [*group], outcome)
+            await step.run(of_runs={uid for ledger in (*live, *ended) for uid in _created(ledger)})
     for ledger in ended:
         if not ledger.entries:
             ledger.remove()
-    return problems
+    return outcome
+
+
+def _created(ledger: Ledger) -> list[str]:
+    return [entry.uid for entry in ledger.entries.values() if isinstance(entry, Created)]
+
+
+def _is_late(ledger: Ledger, entry: Entry, detaching: Ledger | None) -> bool:
+    """Return False for an entry of the detaching run, and for one that has only waited for it."""
+    if detaching is None:
+        return True
+    if ledger is detaching:
+        return False
+    return not (ledger.has_detached and is_needed(entry, detaching.entries.values()))
 
 
 class _Step:
     """Undoes the entries that have the same rank in ``undo_order``."""
 
-    def __init__(self, client: RestClient, status: ClusterStatus, items: Sequence[_Item]) -> None:
-        self._client, self._status, self._items = client, status, items
+    def __init__(
+        self, client: RestClient, status: ClusterStatus, items: Sequence[_Item], outcome: Outcome
+    ) -> None:
+        self._client, self._status, self._items, self._outcome = client, status, items, outcome
         self._machines = [each.entry for each in items if isinstance(each.entry, FailedMachine)]
+        # Why objects must stay, by UID.
+        self._kept: dict[str, str] = {}
 
-    async def run(self) -> list[str]:
-        # Objects can wait for each other, as a claim does for its pod.
-        if all(isinstance(item.entry, Created) for item in self._items):
-            problems = await asyncio.gather(*map(self._attempt, self._items))
-        else:
-            problems = [await self._attempt(item) for item in self._items]
-        return [*filter(None, problems)]
+    async def run(self, of_runs: set[str]) -> None:
+        """``of_runs`` has the UIDs of all objects that still belong to a run."""
+        for item in self._items:
+            if not isinstance(item.entry, Created):
+                await self._attempt(item)
+        if created := [item for item in self._items if isinstance(item.entry, Created)]:
+            try:
+                async with asyncio.timeout(TIMEOUT_S):
+                    surveyed = await self._decide_what_stays(created, of_runs)
+            except (PodwireError, OSError) as error:
+                for item in created:
+                    self._report_failure(item, error)
+                return
+            # Objects can wait for each other, as a claim does for its pod.
+            await asyncio.gather(*map(self._attempt, surveyed))
 
-    async def _attempt(self, item: _Item) -> str:
-        """Undo an entry, and erase it unless a later attempt can succeed; return the problem."""
-        problem = ""
+    async def _decide_what_stays(self, items: Sequence[_Item], of_runs: set[str]) -> list[_Item]:
+        """Find the objects that must stay; return the items whose objects could be read."""
+        check_api_server(self._status, writes=True)
+        surveyed, candidates, claims = [], [], []
+        for item in items:
+            assert isinstance(item.entry, Created)
+            try:
+                found = await candidates_of(
+                    self._client, self._status, item.entry, is_late=item.is_late
+                )
+            except ApiError as error:
+                self._report_failure(item, error)
+                continue
+            surveyed.append(item)
+            candidates += found
+            claims += [each.obj for each in found[1:]]
+        if candidates:
+            is_late = any(each.is_late for each in candidates)
+            others = await possible_dependents(self._client, is_late=is_late)
+            others = [obj for obj in others if uid_of(obj) not in of_runs]
+            self._kept = reasons_to_keep(candidates, others)
+        # A StatefulSet's claims have no entries that would report them.
+        for claim in claims:
+            if reason := self._kept.get(uid_of(claim)):
+                entry = Created(0, removal.CLAIMS.format(namespace_of(claim)), name_of(claim))
+                self._report_kept(entry, reason)
+        return surveyed
+
+    async def _attempt(self, item: _Item) -> None:
+        """Undo an entry, and erase it unless a later attempt can succeed."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                await self._undo(item.entry)
+                if await self._undo(item.entry) and item.is_late:
+                    self._outcome.removed.append(describe(item.entry))
+        except removal.KeptError as error:
+            self._report_kept(item.entry, str(error))
         except (PodwireError, OSError) as error:
-            reason = str(error) or f"not finished within {TIMEOUT_S:.0f} s"
-            problem = f"could not remove {describe(item.entry)}: {reason}"
-            is_invalid = isinstance(error, ApiError) and error.status == 422
-            if not (is_invalid or isinstance(error, removal.KeptError)):
-                return f"{problem}; the next attached run will try again"
+            self._report_failure(item, error)
+            return
         item.ledger.erase(item.key)
-        return problem
 
-    async def _undo(self, entry: Entry) -> None:
+    def _report_kept(self, entry: Entry, reason: str) -> None:
+        self._outcome.problems.append(
+            f"did not remove {describe(entry)}: {reason}; it now counts as yours, so delete it "
+            "with kubectl if you do not need it"
+        )
+
+    def _report_failure(self, item: _Item, error: Exception) -> None:
+        """Note a problem, and give the entry up if the API server will always reject it."""
+        reason = str(error) or f"not finished within {TIMEOUT_S:.0f} s"
+        if isinstance(error, ApiError) and error.status == 422:
+            item.ledger.erase(item.key)
+        else:
+            reason += "; the next attached run will try again"
+        self._outcome.problems.append(f"could not remove {describe(item.entry)}: {reason}")
+
+    async def _undo(self, entry: Entry) -> bool:
+        """Return whether anything was left to undo."""
         match entry:
-            case StoredFaults():
-                await heal_stored(self._status, entry)
-            case FailedMachine():
+            case StoredFaults() | FailedMachine():
+                is_left = bool(faults_left_by(self._status, entry))
                 # Machines need each other to become ready, so the first entry heals them all.
-                await heal_machines(self._status, self._machines)
+                together = [entry] if isinstance(entry, StoredFaults) else self._machines
+                await heal_left(self._status, together)
                 self._machines = []
+                return is_left
             case KernelSetting():
-                await self._restore_setting(entry)
+                return await self._restore_setting(entry)
             case Edited():
                 check_api_server(self._status, writes=True)
-                await removal.restore(self._client, entry)
+                return await removal.restore(self._client, entry)
             case Created():
-                check_api_server(self._status, writes=True)
-                await removal.remove(self._client, entry)
+                return await removal.remove(self._client, entry, self._kept)
 
-    async def _restore_setting(self, entry: KernelSetting) -> None:
+    async def _restore_setting(self, entry: KernelSetting) -> bool:
         for machine in machines_of(self._status):
             if machine["name"] != entry.node:
                 continue
@@ -122,3 +218,5 @@ class _Step:
             async with NodeClient(machine["control"]) as node:
                 if entry.is_in((await run_on_node(node, entry.read)).stdout):
                     await run_on_node(node, entry.restore)
+                    return True
+        return False

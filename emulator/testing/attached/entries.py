@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.changes.merge import merged
 from podwire.emulator.kube.client.meta import created_at, uid_of
+from podwire.emulator.testing.attached.writers import writes_between
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.attached.writers import Writes
 
 # An object whose creation was never confirmed is the run's only if it appeared within this time.
 CREATION_S: Final = 5.0
@@ -36,6 +38,11 @@ class Created:
     name: str
     uid: str = ""
     prefix: str = ""
+    writes: Writes = field(default_factory=dict)
+
+    def followed_by(self, before: Object, after: Object) -> Created:
+        """Add another write, given as the object before and after it."""
+        return replace(self, writes={**self.writes, **writes_between(before, after)})
 
     def find(self, candidates: Iterable[Object]) -> Object | None:
         """Return the run's object; None if it is absent, or could be somebody else's."""
@@ -75,10 +82,14 @@ class Edited:
     before: Object
     after: Object
     managers: Sequence[Object] = ()
+    writes: Writes = field(default_factory=dict)
 
     def followed_by(self, before: Object, after: Object) -> Edited:
         """Add another write, given as the object before and after it."""
-        return replace(self, before=editable(self.undone(before)), after=editable(after))
+        writes = {**self.writes, **writes_between(before, after)}
+        return replace(
+            self, before=editable(self.undone(before)), after=editable(after), writes=writes
+        )
 
     def undone(self, current: Object) -> Object:
         """Return today's object without the run's writes; later changes by others stay."""
@@ -142,6 +153,13 @@ def editable(obj: Object) -> Object:
     metadata["annotations"] = {key: annotations[key] for key in annotations if key not in _COUNTERS}
     fields = {key: value for key, value in obj.items() if key != "status"}
     return fields | {"metadata": {key: value for key, value in metadata.items() if value}}
+
+
+def is_fault(entry: Entry) -> bool:
+    """Return whether an entry is a fault; that includes a change to a Node, such as a cordon."""
+    if isinstance(entry, Edited):
+        return entry.collection == "/api/v1/nodes"
+    return not isinstance(entry, Created)
 
 
 def is_needed(entry: Entry, live: Iterable[Entry]) -> bool:

@@ -75,7 +75,7 @@ class RecordingInjector(Injector):
                 ending[key] = entry
             else:
                 self._ledger.erase(key)
-        await heal_machines(self._status, ending.values())
+        await heal_left(self._status, ending.values())
         for key in ending:
             self._ledger.erase(key)
 
@@ -92,17 +92,15 @@ def _is_active(status: ClusterStatus, entry: FailedMachine) -> bool:
     return _fault_of(entry) in injector_of(status).faults()
 
 
-async def heal_machines(status: ClusterStatus, entries: Iterable[FailedMachine]) -> None:
-    """Heal machines together, except those whose fault has ended or is the user's."""
-    faults = {
-        _fault_of(entry)
-        for entry in entries
-        if _is_active(status, entry) and machine_mark(status, entry.machine).exists()
-    }
+def faults_left_by(status: ClusterStatus, entry: StoredFaults | FailedMachine) -> list[Fault]:
+    """Return the faults of an entry, except those that have ended or are now the user's."""
+    if isinstance(entry, StoredFaults):
+        return [fault for fault in injector_of(status).faults() if fault.owner == entry.owner]
+    is_left = _is_active(status, entry) and machine_mark(status, entry.machine).exists()
+    return [_fault_of(entry)] if is_left else []
+
+
+async def heal_left(status: ClusterStatus, entries: Iterable[StoredFaults | FailedMachine]) -> None:
+    """Heal the remaining faults of entries together."""
+    faults = {fault for entry in entries for fault in faults_left_by(status, entry)}
     await injector_of(status).heal(faults)
-
-
-async def heal_stored(status: ClusterStatus, entry: StoredFaults) -> None:
-    """Heal the faults of links and programs that a run has left."""
-    injector = injector_of(status)
-    await injector.heal(fault for fault in injector.faults() if fault.owner == entry.owner)

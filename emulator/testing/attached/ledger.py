@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.cluster.state.contents import ATTACHED_RUN
 from podwire.emulator.cluster.state.directory import report_unwritable
 from podwire.emulator.testing.attached.entries import from_json, to_json
 from podwire.emulator.testing.instances.instance import outside_pods
@@ -31,7 +32,7 @@ MAX_ENTRIES: Final = 50_000
 # Another run's cleanup may wait for a node to restart, and then for its objects to disappear.
 TURN_TIMEOUT_S: Final = 180.0
 POLL_S: Final = 0.02
-_PREFIX: Final = "run-"
+_DETACHED: Final = "detached"
 
 
 class Ledger:
@@ -39,14 +40,14 @@ class Ledger:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.run = path.name.removeprefix(_PREFIX)
+        self.run = path.name.removeprefix(ATTACHED_RUN)
         self.entries: dict[str, Entry] = {}
         self._lock: int | None = None
 
     @classmethod
     def begin(cls, directory: Path) -> Ledger:
         """Create the ledger of a new, live run; the caller must have ``exclusive_turn``."""
-        ledger = cls(directory / f"{_PREFIX}{secrets.token_hex(4)}")
+        ledger = cls(directory / f"{ATTACHED_RUN}{secrets.token_hex(4)}")
         with report_unwritable(directory):
             ledger.path.mkdir(mode=0o700)
             ledger._lock = os.open(ledger.path, os.O_RDONLY)
@@ -58,7 +59,7 @@ class Ledger:
         """Return the ledgers of the live runs, and of those that have ended."""
         live: list[Ledger] = []
         ended: list[Ledger] = []
-        for ledger in map(cls, directory.glob(f"{_PREFIX}*")):
+        for ledger in map(cls, directory.glob(f"{ATTACHED_RUN}*")):
             # In this order, no entry of an ended run is missed.
             (live if ledger._is_locked() else ended).append(ledger)
             for file in ledger.path.glob("*.json"):
@@ -94,6 +95,16 @@ class Ledger:
         """Remove an entry, if it exists."""
         if self.entries.pop(key, None) is not None:
             outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
+
+    def note_detached(self) -> None:
+        """Record that the run was not killed."""
+        with contextlib.suppress(OSError):  # without the note, a cleanup only keeps more
+            (self.path / _DETACHED).touch()
+
+    @property
+    def has_detached(self) -> bool:
+        """Whether ``note_detached`` was called, in any process."""
+        return (self.path / _DETACHED).exists()
 
     def end(self) -> None:
         """Let any cleanup undo the entries."""

@@ -27,7 +27,7 @@ from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.attached.recorder import Recorder, failure
-from podwire.emulator.testing.attached.requests import write_of
+from podwire.emulator.testing.attached.requests import with_field_manager, write_of
 from podwire.emulator.testing.serving.network.guard import ENTRANCES
 
 if TYPE_CHECKING:
@@ -160,7 +160,7 @@ class Proxy:
         async with RestClient(config, user_agent=agent, headers=headers) as client:
 
             async def send(extra: Mapping[str, str]) -> RawResponse:
-                params = {**query, **extra}
+                params = {**with_field_manager(write, query, agent), **extra}
                 return await client.raw(request.method, url.path, params=params, body=body or None)
 
             _respond(writer, await self._recorder.record(write, query, body, send))

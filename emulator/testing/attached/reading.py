@@ -25,4 +25,8 @@ async def read(
     if response.status >= 400:
         raise status_error(response.status, response.body, response.headers)
     document = json_object(response.body, "GET", path)
-    return [document] if name else document.get("items") or []
+    if name:
+        return [document]
+    # The items of a built-in kind's list do not repeat that kind.
+    kind = document.get("kind", "").removesuffix("List")
+    return [{"kind": kind} | item for item in document.get("items") or ()]

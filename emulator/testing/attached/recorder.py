@@ -12,9 +12,12 @@ from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.kube.client.meta import controller_of, uid_of
 from podwire.emulator.kube.client.rest import RawResponse, RestClient
 from podwire.emulator.testing.attached.entries import Created, Edited
+from podwire.emulator.testing.attached.keeping import CLAIM
 from podwire.emulator.testing.attached.ledger import exclusive_turn
 from podwire.emulator.testing.attached.reading import read
-from podwire.emulator.testing.attached.requests import metadata_in, write_of
+from podwire.emulator.testing.attached.removal import contents_of
+from podwire.emulator.testing.attached.requests import metadata_in, with_field_manager, write_of
+from podwire.emulator.testing.attached.writers import is_written_by_hand
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -56,6 +59,21 @@ class Recorder:
                     return True
         return False
 
+    async def may_delete(self, obj: Object) -> bool:
+        """Return whether an object is the run's, or will be replaced."""
+        return _is_replaceable(obj) or await self.owns(obj)
+
+    async def _protected(self, collection: str, obj: Object) -> str:
+        """Name somebody else's object that a deletion would remove; "" if there is none."""
+        if not await self.may_delete(obj):
+            return f"{collection.rpartition('/')[2]}/{name_of(obj)}"
+        if isinstance(entry := self._ledger.entries.get(uid_of(obj)), Created):
+            for name, inner in await contents_of(self._reader, entry):
+                is_foreign = is_written_by_hand(inner) and uid_of(inner) not in self._ledger.entries
+                if is_foreign and not await self.owns(inner):
+                    return name
+        return ""
+
     def _has_created(self, uid: str) -> bool:
         return isinstance(self._ledger.entries.get(uid), Created)
 
@@ -78,7 +96,19 @@ class Recorder:
         known = self._ledger.entries.get(uid_of(existing[0]))
         if write.verb != "create" and isinstance(known, Edited):
             return await self._edit(write, known, existing[0], send)
-        return self._confirmed(write.collection, await send({}))
+        response = await send({})
+        if response.status == 200:
+            await self._note_own_write(write, existing[0], response)
+        return self._confirmed(write.collection, response)
+
+    async def _note_own_write(self, write: Write, before: Object, response: RawResponse) -> None:
+        """Keep the cleanup from taking a write to the run's object for somebody else's."""
+        versions = [json.loads(response.body)] if metadata_in(response.body) else []
+        if write.verb == "scale":  # the response is not the object
+            versions = await read(self._reader, write.collection, write.name)
+        known = self._ledger.entries.get(uid_of(before))
+        if versions and isinstance(known, Created):
+            self._ledger.write(known.followed_by(before, versions[0]), known.uid)
 
     async def _reserve(self, write: Write) -> list[Object]:
         """Read somebody else's object again, and keep other runs from deleting it."""
@@ -114,7 +144,7 @@ class Recorder:
         """Record the object of a response that reports its creation."""
         if response.status == 201 and "uid" in (metadata := metadata_in(response.body)):
             entry = Created(time.time(), collection, metadata["name"], metadata["uid"])
-            self._ledger.write(entry, entry.uid)
+            self._ledger.write(entry.followed_by({}, json.loads(response.body)), entry.uid)
         return response
 
     async def _edit(self, write: Write, known: Edited, before: Object, send: Send) -> RawResponse:
@@ -136,12 +166,11 @@ class Recorder:
         selectors = {key: query[key] for key in ("labelSelector", "fieldSelector") if key in query}
         doomed = await read(self._reader, write.collection, write.name, selectors)
         for obj in doomed:
-            if not _is_replaceable(obj) and not await self.owns(obj):
-                plural = write.collection.rpartition("/")[2]
+            if name := await self._protected(write.collection, obj):
                 return failure(
                     403,
                     "Forbidden",
-                    f"{plural}/{name_of(obj)} was not created by this attached run, which deletes "
+                    f"{name} was not created by this attached run, which deletes "
                     "only its own objects; use another name, or delete it with 'podwire kubectl'",
                 )
         response = await send({})
@@ -159,6 +188,8 @@ def _is_replaceable(obj: Object) -> bool:
     controller = controller_of(obj)
     if controller is None or controller["kind"] == "CronJob":
         return False
+    if obj.get("kind") == CLAIM:
+        return False  # its replacement would be empty
     return dig(obj, "status", "phase") not in ("Succeeded", "Failed")
 
 
@@ -205,11 +236,12 @@ class RecordingClient(RestClient):
 
         async def send(extra: Mapping[str, str]) -> RawResponse:
             if not extra:
-                return await once(method, path, params, data, headers)
+                return await once(method, path, query or None, data, headers)
             # The reader does not repeat the API server's warnings.
             trial = {**query, **extra}
             return await self._reader.raw(method, path, params=trial, body=data, headers=headers)
 
         if (write := write_of(method, path, query)) is None:
             return await send({})
+        query = with_field_manager(write, query, self._user_agent)
         return await self._recorder.record(write, query, data, send)

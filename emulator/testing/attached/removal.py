@@ -8,17 +8,21 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.faults.disruptions import workload_of
-from podwire.emulator.kube.apimachinery.objects import dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
 from podwire.emulator.kube.client.meta import created_at, is_deleting, uid_of
 from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.net.faults import Target
 from podwire.emulator.testing.attached.entries import DEFINITIONS, NAMESPACES, editable
+from podwire.emulator.testing.attached.keeping import is_claim_of, owners_of
 from podwire.emulator.testing.attached.reading import read
+from podwire.emulator.testing.attached.writers import is_written_by_hand, with_applied_values
 from podwire.emulator.testing.finalizers import is_built_in
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.attached.entries import Created, Edited
@@ -26,6 +30,7 @@ if TYPE_CHECKING:
 POLL_S: Final = 0.05
 # How long controllers get to remove their finalizers; a test's controller has ended with it.
 FINALIZERS_S: Final = 5.0
+CLAIMS: Final = "/api/v1/namespaces/{}/persistentvolumeclaims"
 _PODS: Final = "/api/v1/namespaces/{}/pods"
 # The collection of a workload's dependents, to which the garbage collector grants a grace period.
 _DEPENDENTS: Final = {
@@ -40,33 +45,43 @@ _AUTOMATIC: Final = re.compile(
 
 
 class KeptError(PodwireError):
-    """An object stays for good, because deleting it would delete somebody else's."""
+    """An object stays for good, because deleting it would delete somebody else's work."""
 
 
-async def restore(client: RestClient, entry: Edited) -> None:
-    """Undo a run's edits, unless the object is gone."""
+async def restore(client: RestClient, entry: Edited) -> bool:
+    """Undo a run's edits; return whether any was left."""
     path = f"{entry.collection}/{entry.name}"
     while current := await _find(client, entry.collection, entry.name, entry.uid):
-        restored = entry.undone(current)
+        restored = with_applied_values(entry.undone(current), current, entry.after, entry.writes)
         if restored != current and not await _send(client, "PUT", path, restored):
             continue
         # Otherwise the owner's next server-side apply would conflict with the run's.
         if entry.managers and editable(restored) == entry.before:
             await _send(client, "PATCH", path, {"metadata": {"managedFields": entry.managers}})
-        return
+        return restored != current
+    return False
 
 
-async def remove(client: RestClient, entry: Created) -> None:
-    """Delete a run's object and its pods, and wait until their names are free."""
+async def remove(client: RestClient, entry: Created, kept: Mapping[str, str]) -> bool:
+    """Delete a run's object and its pods, and wait until their names are free.
+
+    ``kept`` has the reasons why objects must stay, by UID.  Return whether the object existed.
+    """
     obj = entry.find(await read(client, entry.collection, entry.name))
     if obj is None:
         await _remove_dependents(client, entry.collection, entry.name, entry.uid)
-        return
-    is_container = entry.collection in (NAMESPACES, DEFINITIONS) and not is_deleting(obj)
-    if is_container and (other := await _foreign_content(client, entry)):
-        raise KeptError(f"that would delete {other}, which the run did not create")
+        return False
+    if uid_of(obj) in kept:
+        raise KeptError(kept[uid_of(obj)])
+    for name, other in [] if is_deleting(obj) else await contents_of(client, entry):
+        is_automatic = _AUTOMATIC.fullmatch(name) and not is_written_by_hand(other)
+        if not (owners_of(other) or is_automatic):
+            raise KeptError(f"that would delete {name}, which does not belong to the run")
     await _delete(client, entry.collection, obj)
-    await _remove_claims(client, obj)
+    for claim in await claims_of(client, obj):
+        if uid_of(claim) not in kept:
+            await _delete(client, CLAIMS.format(namespace_of(claim)), claim)
+    return True
 
 
 async def _delete(client: RestClient, collection: str, obj: Object) -> None:
@@ -105,7 +120,7 @@ def _collection_below(collection: str) -> str:
 async def _dependents(client: RestClient, collection: str, uid: str) -> list[Object]:
     """Return the objects whose only owner is the workload with this UID."""
     below = _collection_below(collection)
-    return [obj for obj in await read(client, below) if _owners(obj) == {uid}] if below else []
+    return [obj for obj in await read(client, below) if owners_of(obj) == {uid}] if below else []
 
 
 async def _remove_dependents(client: RestClient, collection: str, name: str, uid: str) -> None:
@@ -120,39 +135,34 @@ async def _remove_dependents(client: RestClient, collection: str, name: str, uid
         candidates = [pod for pod in await read(client, pods) if workload_of(pod) == workload]
         existing = {*map(uid_of, await read(client, below))}
         for pod in candidates:
-            if existing.isdisjoint(_owners(pod)):
+            if existing.isdisjoint(owners_of(pod)):
                 await _delete(client, pods, pod)
 
 
-def _owners(obj: Object) -> set[str]:
-    return {each["uid"] for each in obj["metadata"].get("ownerReferences") or ()}
-
-
-async def _remove_claims(client: RestClient, obj: Object) -> None:
-    """Delete the claims that a StatefulSet has created, which have no owner."""
+async def claims_of(client: RestClient, obj: Object) -> list[Object]:
+    """Return the claims that a StatefulSet has created, which need not have an owner."""
     if obj.get("kind") != "StatefulSet":
-        return
-    collection = f"/api/v1/namespaces/{obj['metadata']['namespace']}/persistentvolumeclaims"
-    for template in dig(obj, "spec", "volumeClaimTemplates") or ():
-        pattern = re.escape(f"{name_of(template)}-{name_of(obj)}-") + "[0-9]+"
-        for claim in await read(client, collection):
-            if re.fullmatch(pattern, name_of(claim)) and created_at(claim) >= created_at(obj):
-                await _delete(client, collection, claim)
+        return []
+    return [
+        claim
+        for claim in await read(client, CLAIMS.format(namespace_of(obj)))
+        if is_claim_of(obj, claim) and created_at(claim) >= created_at(obj)
+    ]
 
 
-async def _foreign_content(client: RestClient, entry: Created) -> str:
-    """Name an object that is left in a namespace, or of a definition; "" if there is none."""
+async def contents_of(client: RestClient, entry: Created) -> list[tuple[str, Object]]:
+    """Return the objects in a namespace, or of a definition, each after its name for messages."""
+    if entry.collection not in (NAMESPACES, DEFINITIONS):
+        return []
+    found = []
     for kind in await Objects(client).discover():
         resource = kind.resource
         is_inside = entry.collection == NAMESPACES and resource.namespaced
         collection = resource.path(entry.name if is_inside else "")
-        if not ({"list", "delete"} <= kind.verbs and entry.contains(collection)):
-            continue
-        for obj in await read(client, collection):
-            name = f"{resource.plural}/{name_of(obj)}"
-            if not (_owners(obj) or is_deleting(obj) or _AUTOMATIC.fullmatch(name)):
-                return name
-    return ""
+        if {"list", "delete"} <= kind.verbs and entry.contains(collection):
+            objects = [obj for obj in await read(client, collection) if not is_deleting(obj)]
+            found += [(f"{resource.plural}/{name_of(obj)}", obj) for obj in objects]
+    return found
 
 
 async def _find(client: RestClient, collection: str, name: str, uid: str) -> Object | None:

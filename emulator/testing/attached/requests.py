@@ -11,6 +11,8 @@ from podwire.emulator.kube.apimachinery.objects import dig
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+# The API server rejects longer names.
+MAX_MANAGER_LENGTH: Final = 128
 _PATH: Final = re.compile(
     r"(?P<collection>/(?:api|apis/[^/]+)/[^/]+"
     r"(?:/namespaces/[^/]+(?!/(?:status|finalize)$))?/(?P<plural>[^/]+))"
@@ -46,6 +48,15 @@ def write_of(method: str, path: str, query: Mapping[str, str]) -> Write | None:
         case ("DELETE", None) | ("POST", "eviction"):
             return Write("delete", collection, name)
     return None
+
+
+def with_field_manager(write: Write, query: Mapping[str, str], user_agent: str) -> dict[str, str]:
+    """Name the manager that Kubernetes would assume for a new object.
+
+    Without one, the emulated API server does not track who writes to the object later.
+    """
+    manager = user_agent.partition("/")[0][:MAX_MANAGER_LENGTH] or "unknown"
+    return {"fieldManager": manager, **query} if write.verb == "create" else {**query}
 
 
 def metadata_in(body: bytes | None) -> dict[str, Any]:

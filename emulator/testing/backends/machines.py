@@ -119,6 +119,10 @@ class Machines(ABC):
         """Return whether an object belongs to the test, and not to another user of the cluster."""
         return True
 
+    async def may_delete(self, api: RestClient, obj: Object) -> bool:
+        """Return whether deleting an object loses nothing that another user of the cluster has."""
+        return True
+
     def note_setting(
         self, node: str, read: Sequence[str], words: str, restore: Sequence[str]
     ) -> Callable[[], None]:

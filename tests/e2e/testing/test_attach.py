@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import signal
 import sys
@@ -16,9 +17,12 @@ from aiohttp import web
 
 import podwire
 from podwire import ApiError, Cluster, SyncCluster, UsageError
+from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.testing.attached.leftovers import describe_leftovers
+from tests.support.claims import pod_with_claims
 from tests.support.harness import Podwire, wait_for
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
@@ -52,6 +56,19 @@ async def main():
             os.kill(os.getpid(), signal.SIGKILL)
 
 asyncio.run(main())
+"""
+KILLED_WITH_OBJECTS = """
+import os, signal, sys
+from pathlib import Path
+import podwire
+
+with podwire.SyncCluster.attach(sys.argv[1]) as cluster:
+    cluster.apply(Path(sys.argv[2]))
+    cluster.wait("pod/writer")
+    cluster.exec("node-0", "kubectl", "label", "configmap/unused", "by=test")
+    cluster.exec("node-0", "kubectl", "cordon", "node-1")
+    with cluster.sysctl("node-0", "net.netfilter.nf_conntrack_max", 4321):
+        os.kill(os.getpid(), signal.SIGKILL)
 """
 SUITE = """
 import pytest
@@ -259,7 +276,9 @@ async def test_edits_of_the_users_objects_are_undone_and_deletions_rejected(user
 async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: User) -> None:
     cluster = Cluster.attach(user.name).start()
     await cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "lab"}})
-    user.kubectl("create", "configmap", "notes", "-n", "lab")
+    user.kubectl("create", "configmap", "notes", "-n", "lab", "--from-literal=a=1")
+    with pytest.raises(ApiError, match="configmaps/notes was not created by this attached run"):
+        await cluster.delete("namespace/lab")
     with pytest.warns(RuntimeWarning, match="namespaces/lab: that would delete configmaps/notes"):
         await cluster.__aexit__()
     user.kubectl("get", "configmap", "notes", "-n", "lab")
@@ -300,6 +319,9 @@ async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:
     user.podwire("heal", "node-1")
     user.podwire("slow", "node-1", "--delay=10ms")
     user.podwire("impair", "node-0", "node-1", "--delay=1ms")
+    left = "\n".join(describe_leftovers(await fetch_status(user.name)))
+    assert all(name in left for name in ("etcd", "client", "nf_conntrack_max", "deployments/shop"))
+    assert "node-1" not in left
     async with Cluster.attach(user.name) as cluster:
         assert await faults_of(cluster) == [
             "node-0 ↔ node-1 delays packets by 1 ms",
@@ -309,6 +331,43 @@ async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:
         assert "4321" not in user.node("node-0", "sysctl", "net.netfilter.nf_conntrack_max").out
         async with cluster.serve(shop, name="shop", port=80, kind="Deployment"):
             await until_shop_responds(cluster)
+
+
+def test_a_late_cleanup_keeps_the_users_work(
+    user: User, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    same, manifest = config_map("same", a="1"), tmp_path / "manifest.json"
+    objects = [same, config_map("unused"), *pod_with_claims("writer", "written", "empty")]
+    manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+    killed = user.run(
+        [sys.executable, "-c", KILLED_WITH_OBJECTS, user.name, str(manifest)], check=False
+    )
+    assert killed.code == -signal.SIGKILL, killed.err
+    assert (
+        "no longer running: the changes to nodes/node-1; 'podwire heal"
+        in user.podwire("status").out
+    )
+    assert "healed: the setting net.netfilter.nf_conntrack_max" in user.podwire("heal").out
+    assert not user.get("node", "node-1")["spec"].get("unschedulable")
+
+    manifest.write_text(json.dumps(same))
+    user.kubectl("apply", "-f", str(manifest))
+    user.kubectl("exec", "writer", "--", "touch", "/written/.notes")
+    with pytest.warns(RuntimeWarning, match="did not remove"), SyncCluster.attach(user.name):
+        printed = capsys.readouterr().err
+    for name in ("configmaps/unused", "pods/writer", "persistentvolumeclaims/empty"):
+        assert f"removed {name} in namespace default" in printed
+    user.kubectl("delete", "configmap/same", "pvc/written")
+
+
+async def test_a_node_setting_that_has_changed_again_stays(user: User) -> None:
+    name = "net.netfilter.nf_conntrack_max"
+    async with Cluster.attach(user.name) as cluster:
+        async with cluster.sysctl("node-1", name, 4321):
+            await cluster.exec("node-1", "sysctl", "-w", f"{name}=98765")
+        async with cluster.sysctl("node-1", name, 1234):
+            pass
+        assert (await cluster.exec("node-1", "sysctl", "-n", name)).stdout == "98765\n"
 
 
 def test_pytest_runs_the_tests_that_the_cluster_can_serve(user: User, tmp_path: Path) -> None:
@@ -390,5 +449,8 @@ async def test_the_pod_of_the_users_finished_job_cannot_be_deleted(user: User) -
     user.kubectl("wait", "--for=condition=Complete", "job/report", "--timeout=60s")
     async with Cluster.attach(user.name) as cluster:
         done = await cluster.exec("node-0", "kubectl", "delete", "pod", "-l", "job-name=report")
+        (pod,) = user.get("pods", "-l", "job-name=report")["items"]
+        async with cluster.drain(pod["spec"]["nodeName"]):
+            assert await cluster.get(f"pod/{pod['metadata']['name']}")
     user.kubectl("delete", "job/report", "--cascade=foreground")
     assert "was not created by this attached run" in done.stderr

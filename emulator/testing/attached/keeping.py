@@ -1,0 +1,141 @@
+"""Decides which of a run's objects have become somebody else's work, and must stay (pure).
+
+A cleanup is *late* if the run did not do it while detaching.  The user may then have worked with
+the run's objects for days, so any doubt keeps them.  Otherwise it takes clear evidence, because the
+test's own pods and controllers also write to objects and volumes.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.client.meta import created_at, is_deleting, uid_of
+from podwire.emulator.testing.attached import writers
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+CLAIM: Final = "PersistentVolumeClaim"
+# The kind that a field refers to, either with a name or with an object that has a ``name``.
+_REFERENCES: Final = {
+    **dict.fromkeys(("configMap", "configMapRef", "configMapKeyRef"), "ConfigMap"),
+    **dict.fromkeys(("secret", "secretName", "secretRef", "secretKeyRef"), "Secret"),
+    **dict.fromkeys(("service", "serviceName"), "Service"),
+    "imagePullSecrets": "Secret",
+    "claimName": CLAIM,
+    "volumeName": "PersistentVolume",
+    "serviceAccountName": "ServiceAccount",
+    "storageClassName": "StorageClass",
+    "priorityClassName": "PriorityClass",
+    "ingressClassName": "IngressClass",
+    "gatewayClassName": "GatewayClass",
+}
+# These fields have references with a ``kind``.
+_TYPED_REFERENCES: Final = (
+    *("roleRef", "subjects", "scaleTargetRef"),
+    *("parentRefs", "backendRefs", "certificateRefs"),
+)
+
+
+class Candidate(NamedTuple):
+    """An object that a cleanup is about to delete; ``may_have_files`` applies to claims."""
+
+    obj: Object
+    writes: writers.Writes
+    is_late: bool
+    may_have_files: bool = False
+
+
+def reasons_to_keep(candidates: Sequence[Candidate], others: Iterable[Object]) -> dict[str, str]:
+    """Return why candidates must stay, by UID; ``others`` are objects that may depend on them."""
+    doomed = {uid_of(each.obj): each for each in candidates if not is_deleting(each.obj)}
+    objects = {uid_of(obj): obj for obj in others if not is_deleting(obj)}
+    objects |= {uid: each.obj for uid, each in doomed.items()}
+    claims = {uid: obj for uid, obj in objects.items() if obj["kind"] == CLAIM}
+    by_name = defaultdict(list)
+    for uid, obj in objects.items():
+        by_name[obj["kind"], namespace_of(obj), name_of(obj)].append(uid)
+
+    reasons = {uid: reason for uid, each in doomed.items() if (reason := _own_reason(each))}
+    pending = [uid for uid in objects if uid not in doomed and _is_work(objects[uid])] + [*reasons]
+    staying = {*pending}
+    while pending:
+        user = objects[pending.pop()]
+        needed = [uid for key in _references(user, namespace_of(user)) for uid in by_name[key]]
+        needed += [uid for uid, each in claims.items() if is_claim_of(user, each)]
+        for uid in (*needed, *owners_of(user)):
+            if uid in staying or uid not in objects:
+                continue
+            if uid in doomed:
+                if uid_of(user) not in reasons and not _protects(user, doomed[uid]):
+                    continue
+                reasons[uid] = f"{user['kind'].lower()}/{name_of(user)} depends on it"
+            staying.add(uid)
+            pending.append(uid)
+    return reasons
+
+
+def owners_of(obj: Object) -> set[str]:
+    """Return the UIDs of an object's owners."""
+    return {each["uid"] for each in obj["metadata"].get("ownerReferences") or ()}
+
+
+def is_claim_of(workload: Object, claim: Object) -> bool:
+    """Return whether a claim has a name that a StatefulSet gives to the claims of its pods."""
+    if workload["kind"] != "StatefulSet" or namespace_of(workload) != namespace_of(claim):
+        return False
+    stem, _, ordinal = name_of(claim).rpartition("-")
+    templates = dig(workload, "spec", "volumeClaimTemplates") or ()
+    return ordinal.isdigit() and stem in (
+        f"{name_of(each)}-{name_of(workload)}" for each in templates
+    )
+
+
+def _own_reason(candidate: Candidate) -> str:
+    obj, writes = candidate.obj, candidate.writes
+    if writers.is_applied_or_edited_by_others(obj, writes):
+        return "somebody else has applied or edited it"
+    if not candidate.is_late:
+        return ""
+    if writers.is_changed_by_others(obj, writes):
+        return "somebody else has written to it"
+    if writers.is_applied_with_kubectl(obj):
+        return "it came from 'kubectl apply', which you may have repeated without leaving a trace"
+    return "its volume may have your files" if candidate.may_have_files else ""
+
+
+def _is_work(obj: Object) -> bool:
+    """Return whether an object exists for its own sake, and not as a result of another one."""
+    is_provisioned = dig(obj, "metadata", "annotations", "pv.kubernetes.io/provisioned-by")
+    return not (owners_of(obj) or is_provisioned) or writers.is_written_by_hand(obj)
+
+
+def _protects(user: Object, candidate: Candidate) -> bool:
+    """Return whether somebody else's object keeps a candidate that it depends on."""
+    if candidate.is_late:
+        return True
+    if owners_of(user):
+        return False
+    # A test may supply what an older workload lacks, and then takes it away again.
+    return candidate.obj["kind"] == CLAIM or created_at(user) >= created_at(candidate.obj)
+
+
+def _references(value: Any, namespace: str, field: str = "") -> Iterator[tuple[str, str, str]]:
+    """Yield the kind, namespace and name of each object that the value of a field may refer to."""
+    if isinstance(value, list):
+        for item in value:
+            yield from _references(item, namespace, field)
+        return
+    reference = value if isinstance(value, dict) else {"name": value}
+    kind = reference.get("kind") if field in _TYPED_REFERENCES else _REFERENCES.get(field)
+    if kind and reference.get("name"):
+        for scope in (reference.get("namespace") or namespace, ""):
+            yield str(kind), str(scope), str(reference["name"])
+    if isinstance(value, dict):
+        for key in value:
+            if key not in ("metadata", "status", "data", "selector"):
+                yield from _references(value[key], namespace, key)

@@ -1,0 +1,126 @@
+"""Which of an attached run's objects and edits have become the user's work."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from podwire.emulator.testing.attached.keeping import CLAIM, Candidate, reasons_to_keep
+from podwire.emulator.testing.attached.writers import (
+    LAST_APPLIED,
+    with_applied_values,
+    writes_between,
+)
+
+Object = dict[str, Any]
+MANIFEST = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
+
+
+def made(kind: str, name: str, by: str = "podwire", owner: str = "", **spec: object) -> Object:
+    metadata = {
+        "name": name,
+        "namespace": "lab",
+        "uid": name,
+        "creationTimestamp": "2026-01-01T00:00:00Z",
+        "managedFields": [{"manager": by, "operation": "Apply"}],
+        "ownerReferences": [{"uid": owner}] if owner else [],
+    }
+    return {"kind": kind, "metadata": metadata, "spec": spec}
+
+
+def of_run(obj: Object, *, is_late: bool = True) -> Candidate:
+    return Candidate(obj, writes_between({}, obj), is_late)
+
+
+@pytest.mark.parametrize(
+    ("record", "stays_on_detaching", "stays_later"),
+    [
+        ({"manager": "kubectl-client-side-apply", "fieldsV1": MANIFEST}, True, True),
+        ({"manager": "kubectl", "operation": "Apply"}, True, True),
+        ({"manager": "kubectl", "subresource": "scale"}, False, True),
+        ({"manager": "operator"}, False, True),
+        ({"manager": "podwire", "operation": "Apply", "time": "later"}, False, True),
+        ({"manager": "operator", "subresource": "status"}, False, False),
+        ({"manager": "kube-controller-manager"}, False, False),
+    ],
+)
+def test_a_write_keeps_an_object_depending_on_its_author(
+    record: Object, stays_on_detaching: bool, stays_later: bool
+) -> None:
+    for is_late, stays in ((False, stays_on_detaching), (True, stays_later)):
+        candidate = of_run(made("Deployment", "shop"), is_late=is_late)
+        candidate.obj["metadata"]["managedFields"].append(record)
+        assert bool(reasons_to_keep([candidate], [])) == stays
+
+
+def test_an_apply_that_the_user_may_have_repeated_stays_only_in_a_late_cleanup() -> None:
+    obj = made("ConfigMap", "shop", by="kubectl")
+    assert reasons_to_keep([of_run(obj)], [])
+    assert not reasons_to_keep([of_run(obj, is_late=False)], [])
+
+
+def test_an_object_without_managed_fields_stays_if_its_content_has_changed() -> None:
+    candidate = of_run({"kind": "ConfigMap", "metadata": {"name": "notes", "uid": "u"}})
+    assert not reasons_to_keep([candidate], [])
+    candidate.obj["data"] = {"by": "user"}
+    assert reasons_to_keep([candidate], [])
+
+
+def test_a_ledger_without_writes_keeps_what_the_test_api_did_not_write() -> None:
+    objects = [made("Pod", "own"), made("Pod", "labelled", by="kubectl-label")]
+    assert [*reasons_to_keep([Candidate(obj, {}, True) for obj in objects], [])] == ["labelled"]
+
+
+@pytest.mark.parametrize(("by", "kept"), [("kubelet", set()), ("kubectl-label", {"shop", "key"})])
+def test_a_pod_that_the_user_has_changed_keeps_its_owners_and_what_they_need(
+    by: str, kept: set[str]
+) -> None:
+    shop = made("Deployment", "shop", envFrom=[{"secretRef": {"name": "key"}}])
+    candidates = [*map(of_run, (shop, made("Secret", "key"), made("Secret", "unused")))]
+    others = [made("ReplicaSet", "set", owner="shop"), made("Pod", "pod", by, owner="set")]
+    assert reasons_to_keep(candidates, others).keys() == kept
+
+
+def test_on_detaching_an_older_pod_keeps_only_its_claim_and_a_new_one_all_it_uses() -> None:
+    objects = [made(CLAIM, "data"), made("ConfigMap", "settings")]
+    candidates = [of_run(obj, is_late=False) for obj in objects]
+    volumes = [
+        {"persistentVolumeClaim": {"claimName": "data"}},
+        {"configMap": {"name": "settings"}},
+    ]
+    pod = made("Pod", "mine", volumes=volumes)
+    assert reasons_to_keep(candidates, [pod]).keys() == {"data", "settings"}
+    pod["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
+    assert reasons_to_keep(candidates, [pod]) == {"data": "pod/mine depends on it"}
+    pod["metadata"]["namespace"] = "other"
+    assert not reasons_to_keep(candidates, [pod])
+
+
+def test_the_users_stateful_set_keeps_the_claims_of_its_pods() -> None:
+    candidates = [of_run(made(CLAIM, name)) for name in ("data-db-0", "data-db-copy")]
+    database = made("StatefulSet", "db", volumeClaimTemplates=[{"metadata": {"name": "data"}}])
+    assert [*reasons_to_keep(candidates, [database])] == ["data-db-0"]
+
+
+def containers(**fields: str) -> Object:
+    return {"containers": [{"name": "web", **fields}]}
+
+
+IMAGE = {"f:containers": {'k:{"name":"web"}': {".": {}, "f:image": {}}}}
+
+
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        {"annotations": {LAST_APPLIED: json.dumps(containers(image="new"))}},
+        {"managedFields": [{"manager": "kubectl", "operation": "Apply", "fieldsV1": IMAGE}]},
+    ],
+)
+def test_an_edit_stays_where_the_user_has_applied_the_same_value(metadata: Object) -> None:
+    original, left = containers(image="old"), containers(image="new", workingDir="/test")
+    current = left | {"metadata": metadata}
+    assert with_applied_values(original, current, left, {}) == containers(image="new")
+    # The same traces, if they are the run's.
+    assert with_applied_values(original, current, current, writes_between({}, current)) == original
