@@ -18,6 +18,7 @@ from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN, forbidden
 from podwire.agents.kubelet.core.texts import PORTS_TAKEN
+from podwire.agents.kubelet.deleted_volumes import remove_deleted_volumes
 from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
@@ -67,7 +68,7 @@ FIRST_READY_POLLS = 50
 FIRST_READY_S = 5.0
 # When a pod whose sync failed is synced again (backOffPeriod of the real kubelet).
 SYNC_RETRY_S = 10.0
-# How often to clean up failed sandboxes whose network could not be released immediately.
+# How often to clean up deleted volumes, and failed sandboxes whose network is not released yet.
 COLLECT_S = 20.0
 # How often changed ConfigMaps and Secrets come into pods (syncFrequency).
 VOLUMES_PERIOD_S = 60.0
@@ -202,7 +203,7 @@ class Kubelet:
                 group.create_task(self._pods.run(), name="kubelet.pods")
                 group.create_task(self._dispatch(group), name="kubelet.dispatch")
                 await self.node.start(group)
-                group.create_task(self._collect_sandboxes(), name="kubelet.sandboxes")
+                group.create_task(self._collect_garbage(), name="kubelet.sandboxes")
                 group.create_task(self._refresh_volumes(), name="kubelet.volumes")
                 group.create_task(self._follow_clock(), name="kubelet.clock")
                 await self._services.synced.wait()
@@ -374,10 +375,11 @@ class Kubelet:
                 }
             )
 
-    async def _collect_sandboxes(self) -> None:
+    async def _collect_garbage(self) -> None:
         while True:
             await until_tick(COLLECT_S)
             await self._role.gate.until_open()
+            await remove_deleted_volumes(self._runtime, self.node.known)
             live = [each for worker in self.workers.values() for each in worker.sandbox_ids]
             if dead := await self._collect(live):
                 self._role.log.info("released the addresses of %d failed sandboxes", len(dead))

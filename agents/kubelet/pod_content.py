@@ -33,6 +33,7 @@ from podwire.agents.kubelet.core.volumes import (
 )
 from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.local_path import points_into
 from podwire.emulator.kube.client.meta import parse_time, pod_ips
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
@@ -168,6 +169,14 @@ class PodContent:
         """Return the bytes that built-in containers have written to a volume."""
         files = self._volumes.get(pod.uid, {}).get(name)
         return 0 if files is None else files.total_size()
+
+    def has_volume_in(self, directory: str) -> bool:
+        """Return whether a pod that has not finished has a persistent volume in a directory."""
+        return any(
+            kind == "persistentvolume" and obj is not None and points_into(obj["spec"], directory)
+            for objects in self._objects.values()
+            for (kind, _), obj in objects.items()
+        )
 
     async def logins(self, pod: PodSpec) -> tuple[list[str], list[str]]:
         """The logins in the pod's imagePullSecrets, and the names of those that are missing."""

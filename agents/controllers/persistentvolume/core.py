@@ -9,7 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Emit, Patch, Plan
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.client.local_path import (
+    FOLDER,
+    REMOVE_FILES,
+    is_provisioned,
+    points_into,
+)
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     created_at,
@@ -20,6 +26,7 @@ from podwire.emulator.kube.client.meta import (
 )
 from podwire.emulator.kube.client.placement import SELECTED_NODE, volume_fits_node
 from podwire.emulator.kube.client.resource import (
+    NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     STORAGECLASSES,
@@ -50,8 +57,8 @@ EVENTS: Final = (
     *("FailedBinding", "WaitForFirstConsumer", "ProvisioningFailed", "ProvisioningSucceeded"),
     *("Provisioning", "ExternalProvisioning", "ClaimLost"),
 )
-# Where the provisioner makes its directories.
-FOLDER: Final = "/opt/local-path-provisioner"
+# The node with a volume's files.  Volumes from 0.5.0 and earlier lack it, and keep their files.
+PROVISIONED_ON: Final = "local.path.provisioner/selected-node"
 
 
 def default_class(name: str = "local-path") -> Object:
@@ -151,7 +158,10 @@ def _new_volume(claim: Object, class_: Object, node: Mapping[str, Any]) -> Objec
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": {"name": name, "annotations": {PROVISIONED_BY: LOCAL_PATH}},
+        "metadata": {
+            "name": name,
+            "annotations": {PROVISIONED_BY: LOCAL_PATH, PROVISIONED_ON: name_of(node)},
+        },
         "spec": {
             "capacity": {"storage": request_of(claim)},
             "accessModes": list(spec.get("accessModes") or ()),
@@ -165,21 +175,43 @@ def _new_volume(claim: Object, class_: Object, node: Mapping[str, Any]) -> Objec
     }
 
 
-def plan_volume(volume: Object, claim: Object | None) -> Plan:
-    """The phase of a volume; ``claim`` is the one that its claimRef names."""
-    if is_deleting(volume):
+def plan_volume(
+    volume: Object, claim: Object | None, node: Object | None = None, volumes: Sequence[Object] = ()
+) -> Plan:
+    """The phase of one of the ``volumes``, and its deletion.
+
+    ``claim`` is the one that its claimRef names, and ``node`` the one that it was provisioned on.
+    """
+    phase = (volume.get("status") or {}).get("phase")
+    if is_deleting(volume) and phase != "Bound":
         return Plan()
     reference = volume["spec"].get("claimRef") or {}
-    phase = (volume.get("status") or {}).get("phase")
     if not reference.get("uid"):
         return Plan() if phase == "Available" else Plan((_phase(volume, "Available"),))
     if claim is not None and uid_of(claim) == reference["uid"]:
         return Plan()
+    is_reclaimed = volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
+    removal = _remove_files(volume, node, volumes) if is_reclaimed else ()
+    if is_deleting(volume):
+        # It disappears once it is released.  The version proves that its policy is still the same.
+        metadata = {"resourceVersion": volume["metadata"].get("resourceVersion")}
+        body = {"metadata": metadata, "status": {"phase": "Released"}}
+        return Plan((Patch.of(PERSISTENTVOLUMES, volume, body, "status"), *removal))
     if phase != "Released":
         return Plan((_phase(volume, "Released"),))
-    if volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-        return Plan((Delete.of(PERSISTENTVOLUMES, volume),))
-    return Plan()
+    return Plan((*removal, Delete.of(PERSISTENTVOLUMES, volume))) if is_reclaimed else Plan()
+
+
+def _remove_files(
+    volume: Object, node: Object | None, volumes: Sequence[Object]
+) -> tuple[Patch, ...]:
+    """Ask the node to remove a provisioned volume's directory, unless another volume uses it."""
+    name, directory = name_of(volume), dig(volume, "spec", "hostPath", "path") or ""
+    if node is None or not is_provisioned(directory, name):
+        return ()
+    if any(points_into(each["spec"], directory) for each in volumes if name_of(each) != name):
+        return ()
+    return (Patch.of(NODES, node, {"metadata": {"annotations": {REMOVE_FILES + name: directory}}}),)
 
 
 def _is_free_for(volume: Object, claim: Object) -> bool:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.persistentvolume.core import (
     EVENTS,
+    PROVISIONED_ON,
     default_class,
     plan_claim,
     plan_volume,
@@ -22,7 +23,7 @@ from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import join_key, key_of, uid_of
+from podwire.emulator.kube.client.meta import annotations_of, join_key, key_of, uid_of
 from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
@@ -144,7 +145,10 @@ class PersistentVolumeLoop:
             return None
         if (plan := plan_stale_reason(volume)) is not None:
             return await self._context.carry_out(plan)
-        return await self._context.carry_out(plan_volume(volume, await self._claim_of(volume)))
+        claim = await self._claim_of(volume)
+        node = self._nodes.lister.get("", annotations_of(volume).get(PROVISIONED_ON, ""))
+        plan = plan_volume(volume, claim, node, self._volumes.lister.list())
+        return await self._context.carry_out(plan)
 
     async def _claim_of(self, volume: Object) -> Object | None:
         """Return the claim with the name that a bound volume refers to.

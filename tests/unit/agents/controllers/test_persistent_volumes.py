@@ -112,6 +112,22 @@ def test_a_claim_whose_volume_is_gone_is_lost() -> None:
     assert [action.reason for action in plan.actions if isinstance(action, Emit)] == ["ClaimLost"]
 
 
+def test_only_a_directory_that_belongs_to_a_deleted_volume_alone_is_removed() -> None:
+    _, made, _ = settle(claim(class_=None), [], [default_class()], NODE)
+    released, path = made | {"status": {"phase": "Released"}}, made["spec"]["hostPath"]["path"]
+
+    def requests(spec: Object, *others: Object) -> list[str]:
+        changed = mergepatch.apply(copy.deepcopy(released), {"spec": spec})
+        actions = plan_volume(changed, None, NODE, [changed, *others]).actions
+        patches = [each.body for each in actions if isinstance(each, Patch)]
+        return [text for each in patches for text in each["metadata"]["annotations"].values()]
+
+    assert requests({}) == [path]
+    assert requests({"persistentVolumeReclaimPolicy": "Retain"}) == []
+    assert requests({"hostPath": {"path": "/data"}}) == []
+    assert requests({}, volume("rescue", "1Gi", local={"path": f"{path}/db/"})) == []
+
+
 @pytest.mark.parametrize("policy", ["Delete", "Retain"])
 def test_a_volume_without_its_claim_is_deleted_or_released(policy: str) -> None:
     reference = {"namespace": "a", "name": "data", "uid": "c"}
