@@ -27,7 +27,9 @@ def problem(module: str, path: str, arguments: str | None) -> str:
                 return ""
             return f"{getattr(found, '__name__', found)} has no {part}"
         found = getattr(found, part)
-    return "" if arguments is None else _refusal(found, arguments, method="." in path)
+    # A class method is already bound, so its signature has no ``cls`` to skip.
+    has_self = "." in path and not inspect.ismethod(found)
+    return "" if arguments is None else _refusal(found, arguments, method=has_self)
 
 
 def _is_set_by(kind: type, name: str) -> bool:

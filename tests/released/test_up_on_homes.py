@@ -36,6 +36,7 @@ HOMES = stored_homes(
     "cluster-1-e2a90e0b-calico-racks",
     "cluster-1-9278417b-gateway",
     "cluster-1-fefc9292-gossip",
+    "cluster-1-49519e7b-calico",
     "cluster-2-real",
 )
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if
@@ -127,6 +128,10 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             remove_trigger_time(before[place]["metadata"])
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
+            elif place.startswith("IPAMBlock."):
+                # After a reboot, pods get new sandboxes, whose addresses are allocated again.
+                spec = before[place]["spec"]
+                before[place] = {"spec": {key: spec[key] for key in ("cidr", "affinity")}}
         subnets = take_calico_subnets(folder, before)
         changed = lacks(objects(kubectl, is_real=folder.name == "real"), before)
         lost = [each for each in changed if not any(part in each for part in ADDRESSES)]

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 from podwire.emulator.learn import lesson, verification
 from podwire.emulator.testing.search.replay_file import read_replay
@@ -19,9 +20,9 @@ REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
 # The faults of each replay file, as a report prints them.
 SCHEDULE = """\
 # chaos() block 1
-- {at: 0s, for: DURATION, cut: [node-1, node-0]}
+- {at: 0s, for: DURATION, cut: ENDS}
 # chaos() block 2
-- {at: 0s, for: DURATION, cut: [node-1, node-0]}
+- {at: 0s, for: DURATION, cut: ENDS}
 """
 
 pytestmark = pytest.mark.e2e
@@ -53,7 +54,8 @@ def test_the_documented_lesson_passes_learn_verify(tmp_path: Path) -> None:
 @pytest.mark.parametrize("file", REPLAYS, ids=name_of)
 def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: Path) -> None:
     replay = read_replay(str(file))
-    assert (replay.seed, [step.block for step in replay.steps]) == (0, [0, 1])
+    seed = yaml.safe_load(file.read_text())["seed"]
+    assert (replay.seed, [step.block for step in replay.steps]) == (seed, [0, 1])
     (migrated := tmp_path / "migrated.yaml").write_text(replay.text())
     assert read_replay(str(migrated)) == replay
     out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
@@ -62,5 +64,8 @@ def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: 
     # healed them late.  For their files, a nearby run fails, with the same faults at another start.
     assert "still fails: AssertionError at scenario.py:16" in out
     (duration,) = {*re.findall(r"for: (\w+)", file.read_text())}
-    assert SCHEDULE.replace("DURATION", duration) in re.sub(r"at: [\d.]+ms,", "at: 0s,", out)
+    schedule = SCHEDULE.replace("DURATION", duration)
+    for ends in re.findall(r"cut: (\[.*\])", file.read_text()):
+        schedule = schedule.replace("ENDS", ends, 1)
+    assert schedule in re.sub(r"at: [\d.]+ms,", "at: 0s,", out)
     assert "Replay this run:" in out
