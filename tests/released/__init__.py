@@ -7,6 +7,7 @@ between machines.
 ``interface-N`` lists what release N of the product offers.
 ``replays-COMMIT`` holds the replay files that a release's search wrote for the examples.
 ``sessions-N`` holds sessions that the browser saved, in version N of their format.
+``verdicts-COMMIT`` holds a release's verdicts for the inputs in ``verdicts``.
 ``suites`` runs the releases' own tests.
 ``python -m tests.released.write`` writes the other folders.
 """

@@ -4,18 +4,19 @@
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-3 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-6
+    python -m tests.released.write interface CHECKOUT tests/released/interface-7
     python -m tests.released.write replays CHECKOUT tests/released/replays-COMMIT [NAME ...]
     python -m tests.released.write sessions CHECKOUT tests/released/sessions-2
+    python -m tests.released.write verdicts CHECKOUT tests/released/verdicts-COMMIT [NAME ...]
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
 HTTP, so that it works whatever the modules of the commit are called.  Keys, certificates and tokens
 in the data are those of clusters that lived for this only.
 
-NAME selects among the clusters or the search examples.  ``machines`` needs root, and so does the
-cluster ``real``, which has the real control plane.  For ``interface``, first write
-``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-5``.
+NAME selects among the clusters, the search examples or the inputs in ``verdicts``.  ``machines``
+needs root, and so does the cluster ``real``, which has the real control plane.  For ``interface``,
+first write ``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-6``.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ from tests.released.etcd_state import EtcdReader
 from tests.released.json_fields import json_fields
 from tests.released.kube_objects import api, objects
 from tests.released.machines import install, join, start_web, until_web_responds
+from tests.released.verdicts import recording
 from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
 from tests.support.upstream import CURRENT, server_directory
@@ -330,6 +332,12 @@ def write_sessions(checkout: Checkout, folder: Path) -> None:
     checkout.run(sys.executable, "-P", "-X", AS_IN_BROWSER, str(recorder), str(folder))
 
 
+def write_verdicts(name: str, checkout: Checkout, folder: Path) -> None:
+    """Write the exit codes and the kinds of findings for one of the inputs in ``verdicts``."""
+    recorded = {"input": recording.digest(name), "verdicts": recording.verdicts(checkout, name)}
+    write_json(folder / f"{name}.json", recorded)
+
+
 def _fail_pytest(checkout: Checkout, *options: str) -> str:
     command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin"]
     env = {**checkout.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
@@ -357,7 +365,11 @@ WRITERS = {
     "interface": write_interface,
     "sessions": write_sessions,
 }
-NAMED_WRITERS = {"cluster": (write_cluster, CLUSTERS), "replays": (write_replay, EXAMPLES)}
+NAMED_WRITERS = {
+    "cluster": (write_cluster, CLUSTERS),
+    "replays": (write_replay, EXAMPLES),
+    "verdicts": (write_verdicts, tuple(recording.INPUTS)),
+}
 
 
 def write_json(path: Path, value: Any, levels: int = 2) -> None:
