@@ -13,7 +13,6 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
 from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
-from podwire.emulator.cli.components.last_network import last_settings
 from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import stated_text
@@ -23,7 +22,7 @@ from podwire.emulator.cluster.spec.shared_settings import (
     differing_network_fields,
 )
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.cluster.state.settings_file import read_settings
+from podwire.emulator.cluster.state.settings_file import last_settings, read_settings
 from podwire.emulator.host.control.client import ServerClient
 
 if TYPE_CHECKING:
@@ -82,7 +81,7 @@ class Adoption:
     async def _until_other_network(self, log: logging.Logger) -> str:
         """Return the reason to follow a later control plane; warn if this node cannot.
 
-        Changes of other settings do not justify a restart, which interrupts the node's pods.
+        Only another network or address justifies a restart, which interrupts the node's pods.
         """
         used = seen = _network_of(self.settings)
         used_text = self._compared_text = self.settings.text
@@ -90,6 +89,8 @@ class Adoption:
             await asyncio.sleep(STATUS_INTERVAL_S)
             stored = last_settings(self._directory)
             if stored is not None and _network_of(stored) == used:
+                if self._given.server is None and stored.server != self.settings.server:
+                    return "the control plane has started with another --server"
                 self._warn_of_differences(used_text, stored, log)
             if stored is None or _network_of(stored) == seen:
                 continue

@@ -9,26 +9,15 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.control_methods import ServerMethod
-from podwire.emulator.cli.components.cluster_options import (
-    add_cluster_options,
-    given_settings,
-    plan_with,
-)
+from podwire.emulator.cli.components.cluster_options import add_cluster_options
 from podwire.emulator.cli.components.foreground import (
     check_ip,
     join_cluster,
     run_in_terminal,
 )
-from podwire.emulator.cli.components.last_network import (
-    change_warning,
-    differing_options,
-    is_resuming,
-    last_settings,
-    leftover_warning,
-    recording_network,
-)
 from podwire.emulator.cli.components.recorder import wait_for_network
-from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.emulator.cli.components.resumption import Resumption
+from podwire.emulator.cluster.spec.resumed_settings import lock_label
 from podwire.emulator.cluster.state.settings_file import write_settings
 from podwire.emulator.cluster.supervisor.status_document import (
     control_plane_fields,
@@ -43,6 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cli.components.fault_switch import FaultSwitch
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.shared_settings import SharedSettings
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
 
@@ -57,6 +47,29 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    bind = args.bind_address and check_ip("--bind-address", args.bind_address)
+    wait_for_network(args.command_line)
+    resumption = Resumption(args)
+    plan = resumption.plan
+    listen_host = bind or plan.api_host
+    with join_cluster(plan, "controlplane", listen_host, plan.api_host) as (plan, directory):
+        config = None
+        if not resumption.depends_on_etcd:
+            config = _prepare(plan, resumption.settings, listen_host)
+
+        async def component(env: RoleEnv, switch: FaultSwitch) -> None:
+            nonlocal plan, config
+            if config is None:
+                await resumption.settle(env.log)
+                plan = dataclasses.replace(resumption.plan, sockets=plan.sockets)
+                config = _prepare(plan, resumption.settings, listen_host)
+            await _serve(plan, config, env)
+
+        return run_in_terminal(component, "controlplane", directory, args.command_line)
+
+
+def _prepare(plan: ClusterPlan, settings: SharedSettings, listen_host: str) -> ControlPlaneConfig:
+    """Write the settings and the credentials, and return the control plane's configuration."""
     from podwire.emulator.cluster.components.control_plane_process import (
         controlplane_config,
         with_dns_spread,
@@ -65,42 +78,17 @@ def run(args: argparse.Namespace) -> int:
     from podwire.emulator.cluster.state.issuance import write_credentials
     from podwire.emulator.map.feeds import with_feeds
 
-    bind = args.bind_address and check_ip("--bind-address", args.bind_address)
-    wait_for_network(args.command_line)
-    name, given = given_settings(args)
-    settings = given.adopting(DEFAULT_SETTINGS)
-    plan = plan_with(name, settings, is_open=args.is_open)
-    hosts = (bind or plan.api_host, plan.api_host)
-    with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
-        last = last_settings(plan.directory) or settings
-        # Without its text, the last cluster file cannot pass for this one and be overridden.
-        omitted = differing_options(given.adopting(last._replace(text=None)), settings)
-        if not omitted and not _is_running(plan):
-            # Before the credentials, for which the nodes wait.
-            write_settings(plan, settings)
-        credentials = write_credentials(plan)
-        config = controlplane_config(plan, credentials, with_feeds)
-        config = recording_network(with_dns_spread(config, plan), settings)
-        if bind:
-            apiserver = dataclasses.replace(config.apiserver, listen_host=bind)
-            config = dataclasses.replace(config, apiserver=apiserver)
-        print(f"kubeconfig: {plan.kubeconfig}", flush=True)
-        if credentials.ca_expired_at is not None:
-            print(renewal_note(credentials.ca_expired_at), flush=True)
-
-        async def component(env: RoleEnv, switch: FaultSwitch) -> None:
-            if differing_options(last, settings) and await is_resuming(plan, last, env.log):
-                if omitted:
-                    env.log.info("resuming with %s, as in the last run", " ".join(omitted))
-                    switch.restart(omitted)
-                env.log.warning("%s", change_warning(name, last, settings))
-            elif last.network != settings.network:
-                env.log.warning("%s", leftover_warning(name, last))
-            if omitted:
-                write_settings(plan, settings)
-            await _serve(plan, config, env)
-
-        return run_in_terminal(component, "controlplane", directory, args.command_line)
+    if not _is_running(plan):
+        # Before the credentials, for which the nodes wait.
+        write_settings(plan, settings)
+    credentials = write_credentials(plan)
+    config = with_dns_spread(controlplane_config(plan, credentials, with_feeds), plan)
+    holder = dataclasses.replace(config.holder, network=lock_label(settings))
+    apiserver = dataclasses.replace(config.apiserver, listen_host=listen_host)
+    print(f"kubeconfig: {plan.kubeconfig}", flush=True)
+    if credentials.ca_expired_at is not None:
+        print(renewal_note(credentials.ca_expired_at), flush=True)
+    return dataclasses.replace(config, holder=holder, apiserver=apiserver)
 
 
 def _is_running(plan: ClusterPlan) -> bool:

@@ -103,12 +103,12 @@ def holder_of(plan: ClusterPlan) -> Holder:
     return Holder(" ".join(parts), description, kubernetes=plan.kubernetes_version)
 
 
-async def has_cluster(client: EtcdClient, network: str) -> bool:
-    """Return whether etcd has a cluster that last ran with this network; raises EtcdError."""
+async def stored_network(client: EtcdClient) -> str:
+    """Return the last holder's ``network``, or "" if etcd has no cluster; raises EtcdError."""
     holders = (await client.get(HOLDER)).kvs
-    if not holders or Holder.decode(holders[0].value).network != network:
-        return False
-    return bool((await client.get(_FIRST_OBJECT)).kvs)
+    if not holders or not (await client.get(_FIRST_OBJECT)).kvs:
+        return ""
+    return str(Holder.decode(holders[0].value).network)
 
 
 async def reject_foreign_data(client: EtcdClient) -> None:

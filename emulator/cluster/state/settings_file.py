@@ -36,6 +36,14 @@ def write_settings(plan: ClusterPlan, settings: SharedSettings) -> None:
         replace_file(directory / _FILE, json.dumps(document, indent=2).encode() + b"\n")
 
 
+def last_settings(directory: Path) -> SharedSettings | None:
+    """Return the settings of the last run; None if they are missing or damaged."""
+    try:
+        return read_settings(directory)
+    except UsageError:
+        return None
+
+
 def read_settings(directory: Path) -> SharedSettings | None:
     """Return the stored settings, or None if there are none; raise UsageError if unreadable."""
     path = directory / _FILE

@@ -5,16 +5,15 @@ from __future__ import annotations
 import argparse
 import asyncio
 import logging
-import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components import adoption, controlplane, node
+from podwire.emulator.cli.components import adoption, node
 from podwire.emulator.cli.components.adoption import Adoption
 from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
 from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
@@ -172,42 +171,15 @@ async def test_a_running_node_warns_of_network_settings_that_it_lacks(
     assert Adoption(parse(options)).plan.spec.network.network_policies
 
 
-@pytest.mark.parametrize(
-    ("options", "has_cluster", "network", "logged"),
-    [
-        ("", True, "calico", "resuming with --network=calico, as in the last run"),
-        ("", False, "flannel", "have the files of calico"),
-        ("--network calico", True, "calico", ""),
-        ("--network weave", True, "weave", "To keep them, restart with --network=calico;"),
-        ("flannel", True, "flannel", "and now has --network=flannel:"),
-        ("--network weave", False, "weave", "have the files of calico"),
-    ],
-)
-def test_a_control_plane_keeps_the_network_of_a_cluster_that_it_resumes(
-    monkeypatch, caplog, options, has_cluster, network, logged
-) -> None:
-    def run_in_terminal(component, *_) -> None:
-        asyncio.run(component(Mock(log=LOG), Mock(restart=sys.exit)))
-
-    def start(*arguments: str) -> None:
-        parser = argparse.ArgumentParser()
-        controlplane.add_arguments(parser)
-        parser.set_defaults(command_line=["controlplane"], server="127.0.0.1")
-        controlplane.run(parser.parse_args(arguments))
-
-    caplog.set_level(logging.INFO, LOG.name)
-    monkeypatch.setenv("PODWIRE_CLUSTER", "resumed")
-    monkeypatch.setattr(controlplane, "run_in_terminal", run_in_terminal)
-    monkeypatch.setattr(controlplane, "is_resuming", AsyncMock(return_value=has_cluster))
-    monkeypatch.setattr(controlplane, "_serve", serve := AsyncMock())
-    start("flannel", "--network=calico")
-    try:
-        start(*options.split())
-    except SystemExit as restart:
-        start(*restart.code, *options.split())
-    assert serve.call_args.args[0].spec.network.name == network
-    assert Adoption(parse("")).settings.network == network
-    assert logged in caplog.text if logged else not caplog.text
+async def test_a_running_node_follows_the_api_server_to_another_address(monkeypatch) -> None:
+    monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
+    monkeypatch.setattr(Adoption, "_running_network", AsyncMock())
+    control_plane_ran("--server a:1")
+    adopted = Adoption(parse(""))
+    await adopted.settle(0, LOG)
+    control_plane_ran("")
+    async with asyncio.timeout(30):
+        assert "another --server" in await adopted.until_outdated(LOG)
 
 
 def test_no_password_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,130 @@
+"""Completes the options of a separately started control plane with those of its last run.
+
+The directory has the settings of that run.  Only etcd shows whether its cluster still exists: it
+may be empty, or have another cluster, even at the same address.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.commands import Command
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
+from podwire.emulator.cli.components.launch import own_container
+from podwire.emulator.cli.lifecycle.up import read_file
+from podwire.emulator.cluster.spec.resumed_settings import (
+    NO_CLUSTER,
+    changes_primary_family,
+    describe_kept,
+    labeled_cluster,
+    resuming,
+)
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.settings_file import last_settings
+
+if TYPE_CHECKING:
+    import argparse
+    import logging
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.shared_settings import SharedSettings
+
+
+class Resumption:
+    """The ``settings`` and the ``plan`` of a control plane.  It writes nothing.
+
+    If ``depends_on_etcd``, both are provisional until ``settle``.  Methods can raise UsageError.
+    """
+
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._name, self._given = given_settings(args)
+        self._is_open: bool = args.is_open
+        self._last = last_settings(cluster_directory(self._name)) or NO_CLUSTER
+        new, resumed = resuming(self._given, NO_CLUSTER), resuming(self._given, self._last)
+        self.depends_on_etcd = resumed != new or changes_primary_family(self._last, resumed)
+        try:
+            self._use(new)
+        except UsageError:
+            if resumed == new:
+                raise
+            # The cluster file may have fields that only the stored network knows.
+            self._use(resumed)
+
+    async def settle(self, log: logging.Logger) -> None:
+        """Wait for etcd, and keep the omitted settings of the cluster that it has."""
+        stored = labeled_cluster(await _wait_for_label(self.plan, log), self._last)
+        settings = resuming(self._given, stored)
+        if stored == self._last and changes_primary_family(stored, settings):
+            raise UsageError(
+                f"cluster {self._name!r} cannot change its IP family from {stored.ip_family} to "
+                f"{settings.ip_family}, because its Services keep their addresses; nothing was "
+                f"changed. {self._family_remedy(stored)}"
+            )
+        try:
+            self._use(settings)
+        except UsageError as error:
+            if self._given.file or settings.network_options == stored.network_options:
+                raise
+            self._use_without_file(stored, error, log)
+        if kept := describe_kept(self._given, self.settings):
+            log.info("resuming with %s, as in the last run", " and ".join(kept))
+
+    def _use_without_file(
+        self, stored: SharedSettings, misfit: UsageError, log: logging.Logger
+    ) -> None:
+        """Change to a network that rejects the omitted file or topology, if Services survive."""
+        self._use(stored._replace(etcd_access=self._given.etcd_access))
+        cluster_dns = self.plan.spec.cluster_dns
+        self._use(resuming(self._given, stored._replace(file=None, text=None, topology=None)))
+        if self.plan.spec.cluster_dns != cluster_dns:
+            raise UsageError(
+                f"{misfit}; nothing was changed. The cluster needs this file's serviceCIDR, so "
+                "correct the file and pass it"
+            )
+        log.warning("the last run's cluster file and topology no longer apply: %s", misfit)
+
+    def _use(self, settings: SharedSettings) -> None:
+        if settings.file and settings.text is None:
+            try:
+                settings = settings._replace(text=read_file(settings.file))
+            except UsageError as error:
+                raise UsageError(
+                    f"{error}; this cluster file of the last run was not stored because it may "
+                    "contain a password, so pass it again"
+                ) from None
+        self.plan = plan_with(self._name, settings, is_open=self._is_open)
+        self.settings = settings
+
+    def _family_remedy(self, stored: SharedSettings) -> str:
+        """Return how to keep or replace the cluster, for the way in which it was started."""
+        container = own_container("controlplane")
+        if container is not None and container.service:
+            return (
+                f"To keep it, set 'ipFamily: {stored.ip_family}' in the cluster file and run "
+                f"'{container.compose('restart')}'; to delete it, run "
+                f"'{container.compose('down', '--volumes')}'"
+            )
+        down = Command("podwire down", cluster=self._name)
+        return (
+            f"To keep it, pass --ip-family={stored.ip_family}; for a new cluster, stop all "
+            f"components, run '{down}', and use an empty etcd"
+        )
+
+
+async def _wait_for_label(plan: ClusterPlan, log: logging.Logger) -> str:
+    from podwire.emulator.cluster.components.control_plane_lock import RETRY_S, stored_network
+    from podwire.etcd.client import EtcdClient, EtcdError
+
+    log.info("looking for the last run's cluster in etcd at %s", ", ".join(plan.etcd_endpoints))
+    is_reported = False
+    async with EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as client:
+        while True:
+            try:
+                return await stored_network(client)
+            except EtcdError as error:
+                if not is_reported:
+                    log.warning("waiting for etcd: %s", error)
+                is_reported = True
+            await asyncio.sleep(RETRY_S)

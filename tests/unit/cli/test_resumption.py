@@ -1,0 +1,152 @@
+"""A separately started control plane keeps the settings that the user omits."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import logging
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components import controlplane, resumption
+from podwire.emulator.cluster.state.settings_file import read_settings
+from podwire.emulator.cluster.state.start_records import Container
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+
+FILES = {
+    "five": "nodes: 5",
+    "gossip": "network: gossip",
+    "host-gw": "network: {backend: host-gw}",
+    "ring": "topology: ring\nnodes: 5",
+    "secret": "network: {password: hunter2}\nnodes: 4",
+}
+
+
+class Plane:
+    """Runs the subcommand up to the start of the servers; ``label`` stands for etcd's lock."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        def run_in_terminal(component, *_) -> None:
+            asyncio.run(component(Mock(log=logging.getLogger("plane")), None))
+
+        self.label = AsyncMock(return_value="")
+        self._serve = AsyncMock()
+        monkeypatch.setattr(controlplane, "run_in_terminal", run_in_terminal)
+        monkeypatch.setattr(controlplane, "_serve", self._serve)
+        monkeypatch.setattr(resumption, "_wait_for_label", self.label)
+
+    def start(self, options: str) -> ClusterSpec:
+        parser = argparse.ArgumentParser()
+        controlplane.add_arguments(parser)
+        parser.set_defaults(command_line=["controlplane"], server="127.0.0.1")
+        controlplane.run(parser.parse_args(options.split()))
+        plan, config, _ = self._serve.call_args.args
+        self.label.return_value = config.holder.network
+        assert read_settings(plan.directory).network == plan.spec.network.name
+        return plan.spec
+
+
+@pytest.fixture
+def plane(monkeypatch: pytest.MonkeyPatch) -> Iterator[Plane]:
+    """Work in a home whose path is short enough for sockets."""
+    with tempfile.TemporaryDirectory(prefix="pw-") as home:
+        monkeypatch.setenv("PODWIRE_HOME", home)
+        monkeypatch.chdir(home)
+        for name, text in FILES.items():
+            Path(name).write_text(text)
+        yield Plane(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ("five --network=calico --ip-family=dual", ""),
+        ("five --network=calico", "five --network="),
+        ("five --network=gossip --topology=line", "five"),
+        ("gossip --network=calico", ""),
+        ("ring --network=gossip", ""),
+        ("secret --network=weave", ""),
+        ("secret --network=weave", "secret"),
+    ],
+)
+def test_omitted_settings_are_kept(plane: Plane, first: str, second: str) -> None:
+    assert plane.start(first) == plane.start(second)
+
+
+@pytest.mark.parametrize("options", ["--network=gossip", "gossip", "gossip --network="])
+def test_an_option_or_a_file_changes_the_network(plane: Plane, options: str) -> None:
+    plane.start("--network=calico")
+    assert plane.start(options).network.name == "gossip"
+
+
+def test_a_file_without_its_topology_has_none(plane: Plane) -> None:
+    plane.start("ring --network=gossip")
+    assert plane.start("five").graph is None
+
+
+def test_an_omitted_file_does_not_prevent_another_network(plane: Plane, caplog) -> None:
+    plane.start("host-gw")
+    assert plane.start("--network=weave").network.name == "weave"
+    assert "no longer apply" in caplog.text
+
+
+def test_another_network_cannot_drop_the_range_of_services(plane: Plane) -> None:
+    Path("ranges").write_text("network: {backend: host-gw}\nserviceCIDR: 10.96.0.0/16")
+    first = plane.start("ranges")
+    with pytest.raises(UsageError, match="needs this file's serviceCIDR"):
+        plane.start("--network=weave")
+    assert plane.start("") == first
+
+
+def test_only_the_secondary_ip_family_can_change(plane: Plane) -> None:
+    plane.start("--network=calico")
+    assert plane.start("--ip-family=dual").families == (4, 6)
+    with pytest.raises(UsageError, match="from dual to ipv6"):
+        plane.start("--ip-family=ipv6")
+    assert plane.start("--ip-family=ipv4").families == (4,)
+
+
+@pytest.mark.parametrize(
+    ("label", "network"),
+    [
+        ("", "flannel"),
+        ("--network=weave --ip-family=ipv4", "weave"),
+        ("--network=/tmp/code.py --ip-family=ipv4", "flannel"),
+    ],
+)
+def test_another_etcd_gets_nothing_of_the_last_run(plane: Plane, label: str, network: str) -> None:
+    plane.start("five --network=calico")
+    plane.label.return_value = label
+    spec = plane.start("")
+    assert (spec.network.name, len(spec.nodes)) == (network, 3)
+
+
+@pytest.mark.parametrize(
+    ("container", "command"),
+    [
+        (None, "podwire down --name podwire"),
+        (Container("docker", "", project="lab", service="controlplane"), "compose -p lab down"),
+    ],
+)
+def test_an_impossible_ip_family_changes_nothing(plane, monkeypatch, container, command) -> None:
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in Path("podwire").rglob("*") if path.is_file()}
+
+    monkeypatch.setattr(resumption, "own_container", lambda _: container)
+    plane.start("")
+    before = files()
+    with pytest.raises(UsageError, match=f"from ipv4 to ipv6.*{command}"):
+        plane.start("--ip-family=ipv6")
+    assert files() == before
+
+    plane.label.return_value = ""
+    assert plane.start("--ip-family=ipv6").ip_family == "ipv6"
