@@ -51,11 +51,10 @@ x-node: &node
   volumes:
     - cluster:/var/lib/podwire
     - ./examples/compose-cluster.yaml:/etc/podwire/cluster.yaml:ro
-  # The node uses the name and address of its container.
+  # The node uses the name and address of its container, and the control plane's pod network.
   command:
     - node
     - /etc/podwire/cluster.yaml
-    - --network=${PODWIRE_NETWORK:-flannel}
     - --etcd-endpoints=http://${PODWIRE_SUBNET:-10.10}.64.51:2379
     - --server=${PODWIRE_SUBNET:-10.10}.64.101
 
@@ -89,7 +88,8 @@ services:
     command:
       - controlplane
       - /etc/podwire/cluster.yaml
-      - --network=${PODWIRE_NETWORK:-flannel}
+      # If this is empty, the cluster file's network applies, or else the one that the cluster has.
+      - --network=${PODWIRE_NETWORK:-}
       - --etcd-endpoints=http://${PODWIRE_SUBNET:-10.10}.64.51:2379
       - --server=${PODWIRE_SUBNET:-10.10}.64.101
     volumes:

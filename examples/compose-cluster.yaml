@@ -2,7 +2,7 @@
 apiVersion: podwire.dev/v1alpha1
 kind: Cluster
 name: podwire
-network: {type: flannel, podCIDR: 192.168.0.0/16}   # or type: calico
+network: {podCIDR: 192.168.0.0/16}   # flannel, unless you add a type such as "type: calico"
 serviceCIDR: 10.96.0.0/12
 nodeNetwork: {cidr: 10.10.64.0/19, gateway: 10.10.64.1}
 etcd: {ip: 10.10.64.51}
