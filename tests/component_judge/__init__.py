@@ -10,8 +10,10 @@ processes, and ``--driver compose`` runs them with compose.yaml.  The criteria:
 - In a ``verify`` step, which also ends each sequence, the cluster converges:
 
   - Exactly the expected nodes exist and are ready, and a new pod starts on each.
+  - The pod network is the last one that a step has named, also after ``omit-options``.
   - No object is lost or replaced.
   - Each node has kept its emulated address, its subnet and its blocks, and shares none of them.
+    Only ``change-network`` gives it other subnets and blocks.
   - Every pod gets a response from every other, resolves a Service's name, and reaches the Service.
   - ``diagnose`` finds no problem.
 

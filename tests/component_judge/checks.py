@@ -80,6 +80,11 @@ def identity_of(node: Any, allocations: Sequence[str]) -> set[str]:
     return identity
 
 
+def without_subnets(identity: set[str]) -> set[str]:
+    """Return the part of an identity that a node must keep on another pod network."""
+    return {part for part in identity if part.startswith("address")}
+
+
 def wrong_identities(before: Mapping[str, set[str]], now: Mapping[str, set[str]]) -> Iterator[str]:
     for name, identity in now.items():
         if not any(part.startswith("allocation") for part in identity):

@@ -186,6 +186,19 @@ class ComposeDriver(Driver):
         self._run("docker", "compose", "down")
         self._up("--detach", "--wait")
 
+    def omit_options(self) -> None:
+        self.env.pop("PODWIRE_NETWORK", None)
+        self._apply_variables()
+
+    def change_network(self, network: str) -> None:
+        self.network = self.env["PODWIRE_NETWORK"] = network
+        self._apply_variables()
+
+    def _apply_variables(self) -> None:
+        """Let Compose recreate the containers whose configuration has changed."""
+        self._save_log("controlplane")
+        self._up("--detach", "--wait")
+
     def _unused_host(self) -> str:
         return f"{self._project.subnet}.80.{next(self._unused_hosts)}"
 

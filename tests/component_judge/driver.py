@@ -92,6 +92,14 @@ class Driver(abc.ABC):
     def down_up(self, order: Sequence[str]) -> None:
         """Stop the whole cluster gracefully, and start it again."""
 
+    @abc.abstractmethod
+    def omit_options(self) -> None:
+        """Start the control plane again, and stop passing the options that describe the cluster."""
+
+    @abc.abstractmethod
+    def change_network(self, network: str) -> None:
+        """Start the control plane again with another ``network``, and update that attribute."""
+
     def disconnect(self, name: str) -> None:
         """Take a component's network away; needed only with ``layout.can_disconnect``."""
         raise NotImplementedError

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 # These only bound a failure.
 EXIT_TIMEOUT_S: Final = 60.0
 MAX_NAMES_TRIED: Final = 1000
+# If the control plane forgot this file, pods would look for cluster DNS at another address.
+CLUSTER_FILE: Final = "serviceCIDR: 10.96.0.0/16\n"
 
 
 class _Terminal:
@@ -61,7 +63,7 @@ class _Terminal:
 
 
 class ProcessDriver(Driver):
-    """The README's terminals: the default cluster, whose third node never starts.
+    """The README's terminals: a cluster of three nodes, whose third never starts.
 
     To save the CPU time of imports, steps fork a warm process.  Remedies start a new interpreter.
     """
@@ -76,8 +78,13 @@ class ProcessDriver(Driver):
         # The values of --underlay, for the nodes that have moved.
         self._hosts: dict[str, str] = {}
         self._unused_hosts = itertools.count(1)
+        self._file = directory / "cluster.yaml"
+        # The options that describe the cluster, for each component's next start.
+        self._options = {name: ["--network", network] for name in self.layout.file_nodes}
+        self._options["controlplane"] = [str(self._file), "--network", network]
 
     def boot(self, order: Sequence[str]) -> None:
+        self._file.write_text(CLUSTER_FILE)
         self.cluster = self._reserve_name()
         self.etcd_url = f"http://127.{preferred_range(self.cluster)}.0.51:2379"
         self.env = {**Podwire(self._home, self.cluster).env, "PODWIRE_CLUSTER": self.cluster}
@@ -144,8 +151,7 @@ class ProcessDriver(Driver):
             return ["etcd", *etcd_flags(self.directory / "etcd data", self.etcd_url)]
         arguments = ["controlplane"] if name == "controlplane" else ["node", "--name", name]
         arguments += ["--etcd-endpoints", self.etcd_url]
-        if name not in self.layout.extra_nodes:
-            arguments += ["--network", self.network]
+        arguments += self._options.get(name, [])
         if name in self._hosts:
             arguments += ["--underlay", self._hosts[name]]
         return arguments
@@ -192,6 +198,21 @@ class ProcessDriver(Driver):
         self._terminate(signal.SIGINT, *others)
         self._hosts.update(hosts)
         for name in hosts:
+            self.start(name)
+
+    def omit_options(self) -> None:
+        self._restart_with([])
+
+    def change_network(self, network: str) -> None:
+        self.network = network
+        self._restart_with(["--network", network])
+
+    def _restart_with(self, options: list[str]) -> None:
+        """Restart the components that have options; the other nodes must follow by themselves."""
+        names = [name for name in self._options if name in self._terminals]
+        self._terminate(signal.SIGINT, *names)
+        self._options = {"controlplane": options}
+        for name in names:
             self.start(name)
 
     def down_up(self, order: Sequence[str]) -> None:

@@ -125,6 +125,12 @@ class Runner:
             case Action.DOWN_UP:
                 self._observer.close()
                 driver.down_up(step.targets)
+            case Action.OMIT_OPTIONS:
+                driver.omit_options()
+            case Action.CHANGE_NETWORK:
+                driver.change_network(step.network)
+                for name, identity in self._identities.items():
+                    self._identities[name] = checks.without_subnets(identity)
             case _:
                 getattr(driver, step.action)(*step.targets)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 SERVERS: Final = ("etcd", "controlplane")
+NETWORKS: Final = ("flannel", "calico", "gossip", "weave")
 DEFAULT_LENGTH: Final = 8
 MAX_BROKEN: Final = 3
 SHORT_WAITS_S: Final = (1, 2, 5, 12)
@@ -38,6 +39,11 @@ class Action(enum.StrEnum):
     POWER_CYCLE = "power-cycle"
     # All components stop gracefully and start again; containers are recreated.
     DOWN_UP = "down-up"
+    # The control plane starts again without the options that describe the cluster, as do all
+    # components that start later.
+    OMIT_OPTIONS = "omit-options"
+    # The control plane starts again with the step's pod network.
+    CHANGE_NETWORK = "change-network"
     WAIT = "wait"
     # Create an object, which must exist from then on.
     WRITE = "write"
@@ -75,10 +81,13 @@ class Step:
     action: Action
     targets: tuple[str, ...] = ()
     seconds: int = 0
+    network: str = ""
 
     def __str__(self) -> str:
         if self.action is Action.WAIT:
             return f"wait {self.seconds} s"
+        if self.action is Action.CHANGE_NETWORK:
+            return f"{self.action} to {self.network}"
         return " ".join((self.action, *self.targets))
 
 
@@ -118,11 +127,12 @@ class Model:
 
 def sequence_of(seed: int, network: str, layout: Layout, length: int) -> list[Step]:
     """Return a sequence with ``length`` changes; each network gets another one from a seed."""
-    return _Generator(random.Random(f"{network}/{seed}"), layout).generate(length)
+    return _Generator(random.Random(f"{network}/{seed}"), network, layout).generate(length)
 
 
 class _Generator:
-    def __init__(self, rng: random.Random, layout: Layout) -> None:
+    def __init__(self, rng: random.Random, network: str, layout: Layout) -> None:
+        self._network = network
         self._rng = rng
         self._layout = layout
         self._model = Model()
@@ -148,6 +158,7 @@ class _Generator:
     def _change(self) -> None:
         """Append one change, and sometimes a wait or a verification."""
         possible = [*self._faults(), *self._recoveries(), *self._node_changes()]
+        possible += self._option_changes()
         actions = sorted({step.action for step in possible})
         (action,) = self._rng.choices(actions, [_WEIGHTS.get(each, 1) for each in actions])
         self._append(self._rng.choice([step for step in possible if step.action is action]))
@@ -155,7 +166,7 @@ class _Generator:
         draw = self._rng.random()
         long_wait = Step(Action.WAIT, seconds=LONG_WAIT_S)
         if not self._model.broken:
-            if action is Action.ADD or draw < 0.3:
+            if action in (Action.ADD, Action.CHANGE_NETWORK) or draw < 0.3:
                 self._verify()
         elif draw < 0.05 and long_wait not in self._steps:
             self._append(long_wait)
@@ -201,6 +212,15 @@ class _Generator:
             steps.append(Step(Action.REMOVE, (present[-1],)))
         return steps
 
+    def _option_changes(self) -> list[Step]:
+        # "docker compose up" would also start the stopped containers.
+        if self._model.broken:
+            return []
+        targets = ("controlplane",)
+        others = [name for name in NETWORKS if name != self._network]
+        changes = [Step(Action.CHANGE_NETWORK, targets, network=name) for name in others]
+        return [Step(Action.OMIT_OPTIONS, targets), *changes]
+
     def _running_nodes(self) -> list[str]:
         verified = [name for name in self._model.nodes if name in self._verified]
         return [name for name in verified if self._model.are_running(name)]
@@ -214,5 +234,6 @@ class _Generator:
 
     def _append(self, step: Step) -> None:
         self._steps.append(step)
+        self._network = step.network or self._network
         self._model.apply(step)
         self._verified &= set(self._model.states)

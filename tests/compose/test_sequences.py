@@ -32,7 +32,10 @@ SEQUENCES: Final = {
     "calico": (
         Step(Action.BOOT, (*DEFAULT, "node-2", "node-1")),
         Step(Action.VERIFY),
+        Step(Action.OMIT_OPTIONS, ("controlplane",)),
         Step(Action.DOWN_UP, ("node-2", "node-1", *reversed(DEFAULT))),
+        Step(Action.VERIFY),
+        Step(Action.CHANGE_NETWORK, ("controlplane",), network="flannel"),
         Step(Action.VERIFY),
     ),
     "gossip": (

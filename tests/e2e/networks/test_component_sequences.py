@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import shutil
 from typing import TYPE_CHECKING, Final
 
@@ -9,13 +10,14 @@ import pytest
 
 from tests.component_judge.processes import ProcessDriver
 from tests.component_judge.runner import Runner
-from tests.component_judge.sequences import Action, Step
+from tests.component_judge.sequences import NETWORKS, Action, Step
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
+PAIRS: Final = {"_".join(pair): pair for pair in itertools.combinations(sorted(NETWORKS), 2)}
 STEPS: Final = (
     Step(Action.BOOT, ("extra-1", "node-1", "controlplane", "node-0", "etcd")),
     Step(Action.VERIFY),
@@ -28,9 +30,28 @@ STEPS: Final = (
 )
 
 
-@pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
+@pytest.mark.parametrize("network", NETWORKS)
 def test_remedies_repair_overlapping_faults(network: str, tmp_path: Path) -> None:
     result = Runner(ProcessDriver(network, tmp_path)).run(STEPS)
+    assert not result.problems, f"{result}\nlogs: {tmp_path}"
+
+
+@pytest.mark.thorough(*(pair for pair in PAIRS if pair != "calico_flannel"))
+@pytest.mark.parametrize(("first", "second"), PAIRS.values(), ids=list(PAIRS))
+def test_the_network_changes_only_on_request(first: str, second: str, tmp_path: Path) -> None:
+    """Change the network in both directions; the return finds the data of the first run."""
+    plane, verify = ("controlplane",), Step(Action.VERIFY)
+    steps = (
+        Step(Action.BOOT, ("etcd", "controlplane", "node-0", "extra-1")),
+        verify,
+        Step(Action.CHANGE_NETWORK, plane, network=second),
+        verify,
+        Step(Action.CHANGE_NETWORK, plane, network=first),
+        verify,
+        Step(Action.OMIT_OPTIONS, plane),
+        verify,
+    )
+    result = Runner(ProcessDriver(first, tmp_path)).run(steps)
     assert not result.problems, f"{result}\nlogs: {tmp_path}"
 
 

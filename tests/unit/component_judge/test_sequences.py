@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import itertools
 
 from tests.component_judge.sequences import (
     DEFAULT_LENGTH,
@@ -101,6 +102,20 @@ def test_a_new_node_is_verified_before_it_is_moved_or_removed() -> None:
                 unverified.clear()
             elif step.action in ("move", "exchange", "remove"):
                 assert unverified.isdisjoint(step.targets)
+
+
+def test_options_change_only_in_a_healthy_cluster() -> None:
+    assert not any(model.broken for _, model in occurrences("omit-options", "change-network"))
+
+
+def test_each_change_of_network_is_real_and_verified() -> None:
+    for steps in sequences():
+        network = "flannel"
+        for step, following in itertools.pairwise(steps):
+            if step.action is Action.CHANGE_NETWORK:
+                assert step.network != network
+                assert following.action is Action.VERIFY
+                network = step.network
 
 
 def test_objects_change_only_while_both_servers_run() -> None:
