@@ -11,7 +11,7 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help affected test-released search-examples source-rules \
+.PHONY: help affected test-released record-runs search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
@@ -68,9 +68,12 @@ GATE_CHECKS = lint python-types contracts docs
 GATE_UNIT = tests/unit tests/property
 # About half of their running time.
 GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland
+# The rest repeats these, because CI runs it with another version of Python.
+BOTH_TIERS = tests/sim/cluster/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
 GATE_CLUSTERS = \
+  $(BOTH_TIERS) \
   tests/e2e/networks/test_fault_recovery.py \
   tests/sim/cluster/test_incidents.py \
   tests/e2e/docs/test_tutorial_coreos.py \
@@ -114,7 +117,7 @@ test-all: setup ## Run the gate and the rest, as CI does
 SUITE = tests examples
 SIMULATIONS = tests/sim
 UPSTREAM = tests/upstream
-REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(GATE))
+REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(filter-out $(BOTH_TIERS),$(GATE)))
 # Only a thorough run repeats the packet tests after minutes of compiling, and the search examples.
 REST_BUILDS = test-compose test-lowest dashboard-types \
   $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled search-examples)
@@ -179,6 +182,9 @@ affected: setup ## Run the tests of what changed since a commit [BASE=HEAD] [JOB
 
 test-released: setup ## Run the last two releases' examples and API tests against this tree
 	$(BIN)/python -m tests.released.suites $(PYTEST_ARGS)
+
+record-runs: setup ## Record the packets' digests that every version of Python must reproduce
+	$(BIN)/python -m tests.support.recorded_runs
 
 # Branch coverage of the pure cores and the network stack, by the tests that run in one process.
 coverage: setup ## Measure the branch coverage of the pure cores, into htmlcov/
