@@ -200,13 +200,14 @@ def read_replay(path: str) -> Replay:
         for number, step in zip(entries, block_steps, strict=True):
             steps.append(step._replace(anchor=anchors.get(number)))
     version = fields.get("version", 1)
+    values: dict[str, Any] = {name: fields.get(name) for name in _FIELDS}
+    values |= {name: fields.get(name, version >= first) for name, first in _SWITCHES.items()}
     return Replay(
         tuple(steps),
-        **{name: fields.get(name) for name in _FIELDS},
+        **values,
         failure=_failure(fields["failure"]) if "failure" in fields else None,
         chaos=_arguments(fields["chaos"]) if "chaos" in fields else None,
         pod_nodes=_pod_nodes(fields.get("pod_nodes", {})),
-        **{name: fields.get(name, version >= first) for name, first in _SWITCHES.items()},
     )
 
 
