@@ -424,7 +424,7 @@ class ClusterFaults(ClusterObjects):
             is_client = (namespace_of(pod), name_of(pod)) in self._chaos.client_pods
             if is_client or controller_of(pod) is None:
                 return False
-            return await self._machines.may_delete(self._api.client, pod)
+            return await self._machines.may_delete(self._api.client, dict(pod))
 
         _, target = await self._plan_disruption("drain", node, "default")
         on_evict = functools.partial(self._note_disrupted, "drain: evicted")
