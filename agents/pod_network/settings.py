@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.graphs.graph import Graph
+    from podwire.emulator.net.wire.messages import MessageParser
     from podwire.etcd.client import EtcdClient
 
 
@@ -180,6 +181,14 @@ class Network:
         """Return what firewalls must let pass between nodes, for ``podwire diagnose``.
 
         The packets of the kernel's VXLAN and IP-in-IP devices need not be listed.
+        """
+        return ()
+
+    @classmethod
+    def message_parsers(cls) -> Sequence[MessageParser]:
+        """Return the parsers of the network's messages, for ``tcpdump -v``, captures and the map.
+
+        BGP and memberlist on their standard ports are decoded in every cluster.
         """
         return ()
 
