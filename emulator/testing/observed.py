@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.base import features
+from podwire.emulator.base.truth_tests import warn_of_truth_test
 from podwire.emulator.cluster.client.trace_text import heading
 from podwire.emulator.net.wire.describe import describe_packet
 
@@ -25,6 +26,11 @@ class Completed(NamedTuple):
     exit_code: int
     stdout: str
     stderr: str
+
+    def __bool__(self) -> bool:
+        if self.exit_code != 0:
+            warn_of_truth_test(f"the command exited with {self.exit_code}", ".exit_code")
+        return True
 
 
 class Hop(NamedTuple):
@@ -72,6 +78,11 @@ class Trace:
 
     def __str__(self) -> str:
         return self.text
+
+    def __bool__(self) -> bool:
+        if not self.delivered:
+            warn_of_truth_test("the trace failed", ".delivered")
+        return True
 
     @classmethod
     def of(cls, traced: Traced) -> Trace:

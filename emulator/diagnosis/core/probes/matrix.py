@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.truth_tests import warn_of_truth_test
 from podwire.emulator.diagnosis.core.views.objects import container_ports, endpoints_of, ports_of
 from podwire.emulator.kube.apimachinery.objects import name_of
 
@@ -60,6 +61,11 @@ class Matrix:
     def ok(self) -> bool:
         """Whether every source reaches every target."""
         return _distinct_results(self) <= {"ok"}
+
+    def __bool__(self) -> bool:
+        if not self.ok:
+            warn_of_truth_test("the matrix has failed probes", ".ok")
+        return True
 
     def __str__(self) -> str:
         lines = [*_table(self), _legend(self)]
