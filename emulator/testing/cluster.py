@@ -13,6 +13,7 @@ from podwire.emulator.cluster.spec.topology_field import with_file
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
 from podwire.emulator.testing.cluster_nodes import ClusterNodes
+from podwire.emulator.testing.cluster_state import ClusterState
 from podwire.emulator.testing.default_control_plane import choose_kubernetes
 from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import Topology
 
 
-class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes):
+class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     """A temporary Kubernetes cluster that runs for the duration of an ``async with`` block.
 
         async with Cluster(nodes=2) as cluster:

@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
+from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import DEFAULT_CLIENT
+from podwire.emulator.testing.polling import poll_blocking
 from podwire.emulator.testing.serving.sync_process import SyncProcess
 
 if TYPE_CHECKING:
@@ -163,6 +165,20 @@ class SyncCluster(SyncMethods):
         finally:
             if self._thread.is_alive() and not self._has_exited:
                 self._do(_close(stream))
+
+    def until(
+        self,
+        read: Callable[[], T],
+        predicate: Callable[[T], object] = bool,
+        *,
+        timeout: float = TIMEOUT_S,
+    ) -> T:
+        """Call ``read`` until its value satisfies ``predicate``.  See ``Cluster.until``.
+
+        Both functions run in the calling thread, and ``timeout`` does not interrupt them.
+        """
+        __tracebackhide__ = True
+        return poll_blocking(read, predicate, timeout)
 
     def history(
         self,

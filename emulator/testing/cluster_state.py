@@ -1,0 +1,56 @@
+"""The methods of ``podwire.Cluster`` that read the network's state and wait for it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
+from podwire.emulator.testing.cluster_objects import TIMEOUT_S
+from podwire.emulator.testing.polling import poll
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+T = TypeVar("T")
+
+
+class ClusterState(ClusterLifecycle):
+    """The state of nodes, and waits for any condition."""
+
+    @overload
+    async def until(
+        self,
+        read: Callable[[], Awaitable[T]],
+        predicate: Callable[[T], object] = bool,
+        *,
+        timeout: float = TIMEOUT_S,
+    ) -> T: ...
+
+    @overload
+    async def until(
+        self,
+        read: Callable[[], T],
+        predicate: Callable[[T], object] = bool,
+        *,
+        timeout: float = TIMEOUT_S,
+    ) -> T: ...
+
+    async def until(
+        self,
+        read: Callable[[], Any],
+        predicate: Callable[[Any], object] = bool,
+        *,
+        timeout: float = TIMEOUT_S,
+    ) -> Any:
+        """Call ``read`` until its value satisfies ``predicate``, and return that value.
+
+            await cluster.until(node.sessions, lambda sessions: all(s.up for s in sessions))
+
+        Both functions may be plain or asynchronous, and their exceptions end the wait.  By default,
+        the value must be true.  The pause between reads grows from 20 ms to 1 s, so a brief state
+        can be missed; ``Node.events`` records those.
+
+        Raises ``TimeoutError`` with the last value after ``timeout`` seconds of the cluster's time.
+        """
+        __tracebackhide__ = True
+        return await poll(read, predicate, timeout)
