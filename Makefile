@@ -8,6 +8,8 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-com
 INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
 install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 	$${index:+--default-index "$$index"} $(1) || $(PIP) $(1)
+COMPILE_IMPORTS = $(BIN)/python -c \
+  'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.preload'
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -23,7 +25,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 setup: $(VENV)/.installed ## Create the virtual environment, with the locked dependencies
 
-$(VENV)/.installed: requirements-dev.lock pyproject.toml
+# An environment that has only the installers.
+$(VENV)/.created: requirements-dev.lock
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
 	  { echo "podwire needs Python 3.11 or newer; set PYTHON=..." >&2; exit 2; }
 	@# A zip archive turns these links into text files and an sdist omits them; mypy needs them.
@@ -31,18 +34,31 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	  [ -d podwire/$$name ] || ln -sf ../$$name podwire/$$name || exit; done
 	$(PYTHON) -m venv $(VENV)
 	@# Compile bytecode concurrently: with PYTHONDONTWRITEBYTECODE, no start would write it.
-	$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
+	@$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
 	  awk '/^[a-z]/ { is_uv = /^uv==/ } is_uv' requirements-dev.lock | \
 	  $(PIP) --require-hashes -r /dev/stdin && wait $$!
+	@touch $@
+
+# Podwire and what it needs to run, without the development tools.  The build backend is installed
+# in a temporary environment.
+$(VENV)/.runtime: export UV_BUILD_CONSTRAINT = requirements-dev.lock
+$(VENV)/.runtime: $(VENV)/.created requirements.lock pyproject.toml
+	@echo "Installing Podwire and its dependencies in $(VENV)"
+	@$(call install,--require-hashes -r requirements.lock)
+	@$(call install,--no-deps -e .)
+	@$(COMPILE_IMPORTS)
+	@touch $@
+
+$(VENV)/.installed: $(VENV)/.created pyproject.toml
 	$(call install,--require-hashes -r requirements-dev.lock)
 	$(call install,--no-deps --no-build-isolation -e .)
-	@$(BIN)/python -c 'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.preload'
-	@touch $@
+	@$(COMPILE_IMPORTS)
+	@touch $@ $(VENV)/.runtime
 
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: setup ## Start a cluster, give a guided tour, and remove it
+demo: $(VENV)/.runtime ## Start a cluster, give a guided tour, and remove it
 	$(BIN)/podwire demo
 
 # Every step runs even if an earlier one fails, and any failure fails the target.

@@ -67,7 +67,7 @@ def make(
     (directory / "conftest.py").write_text(CONFTEST)
     (directory / "Makefile").symlink_to(ROOT / "Makefile")
     # `make setup` has nothing to do.
-    for name in ("requirements-dev.lock", "pyproject.toml", ".installed"):
+    for name in ("requirements-dev.lock", "pyproject.toml", ".created", ".installed"):
         (directory / name).touch()
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
     settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]
