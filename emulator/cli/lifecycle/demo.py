@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 # Each command takes at most a few seconds, so one that takes longer hangs.
 STEP_TIMEOUT_S: Final = 60.0
+NGINX_TITLE: Final = "<title>Welcome to nginx!</title>"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -228,29 +229,21 @@ class Demo:
     def _curl(
         self, nodes: list[dict[str, Any]], pods: list[dict[str, Any]], ip: str, port: int
     ) -> None:
-        title = "<title>Welcome to nginx!</title>"
         remote = next(p for p in pods if p["spec"]["nodeName"] != nodes[0]["name"])
         pod_ip = remote["status"]["podIP"]
         self.step(
             f"curl a pod on another node from {nodes[0]['name']}, through {self._network.transport}"
         )
-        self.require(
-            title in self.on_node(nodes[0], "curl", "-s", f"http://{pod_ip}"),
-            "the pod did not return the nginx page",
-        )
+        self.show_page(self.on_node(nodes[0], "curl", "-s", f"http://{pod_ip}"), "the node")
         self.step("curl the ClusterIP from a node and from a pod: kube-proxy's DNAT")
-        self.require(
-            title in self._until_served(nodes[0], f"http://{ip}"),
-            "the node did not receive the nginx page",
-        )
+        self.show_page(self._until_served(nodes[0], f"http://{ip}"), "the node")
         page = self.kubectl(
             "exec", "client", "--", "wget", "-q", "-O-", f"http://{ip}", print_command=True
         )
-        self.require(title in page, "the pod did not receive the nginx page")
+        self.show_page(page, "the pod")
         self.step("curl the NodePort from the host, at each node's loopback address")
         for node in nodes:
-            url = f"http://{node['underlay']}:{port}"
-            self.require(title in self._get_from_host(url), f"{url} did not return the nginx page")
+            self.show_page(self._get_from_host(f"http://{node['underlay']}:{port}"), "the host")
 
     def _get_from_host(self, url: str) -> str:
         if shutil.which("curl") is not None:
@@ -320,6 +313,12 @@ class Demo:
     def require(self, condition: bool, error: str) -> None:
         if not condition:
             raise DemoError(f"step {self._steps}: {error}")
+
+    def show_page(self, page: str, client: str) -> None:
+        """Print the title and the size of a response, which must be nginx's page."""
+        titles = [line for line in page.splitlines() if NGINX_TITLE in line]
+        self.require(bool(titles), f"{client} did not receive the nginx page, but {page!r}")
+        print(f"  … {titles[0]} … ({len(page.encode())} bytes)", flush=True)
 
     def podwire(self, *argv: str, check: bool = True, print_output: bool = False) -> str:
         command = [sys.executable, "-m", "podwire.emulator.cli.main", *argv]

@@ -107,8 +107,7 @@ def _load_balancer(demo: Demo) -> str:
 
 def _fetch(demo: Demo, url: str) -> None:
     page = _until(demo, "client-0", f"curl -s --max-time 2 {url}", lambda out: _PAGE in out)
-    demo.require(_PAGE in page, "the client did not receive the nginx page")
-    print(f"  {_PAGE}")
+    demo.show_page(page, "the client")
 
 
 def _uplink(demo: Demo, url: str) -> None:

@@ -68,6 +68,8 @@ def test_every_step_of_the_demo_passes(podwire: Podwire) -> None:
     # Weave drops a silent link after a minute.
     out = podwire.run(demo_command(podwire, "--network", "weave"), timeout_s=240).out
     assert re.search(r"✓ 1\d steps passed", out), out
+    results = re.findall(r"(?:curl -s|wget -q|GET) .*http://.*\n(.*)", out)
+    assert ["Welcome to nginx!" in line for line in results] == [True] * 6, out
     assert "Cut the link between node-0 and node-1: node-2 forwards their packets" in out
     assert_commands_can_be_pasted(out, podwire.name)
     assert podwire.name not in os.listdir(podwire.home)
