@@ -24,6 +24,8 @@ def blocking_methods_return_the_awaited_results() -> None:
     with SyncCluster() as cluster:
         assert_type(cluster.kubeconfig, Path)
         assert_type(cluster.apply("web.yaml"), list[Object])
+        assert_type(cluster.wait("pod/web"), Object)
+        assert_type(cluster.wait("pod/web", "delete"), None)
         assert_type(cluster.exec("node-0", "ip", "route"), Completed)
         assert_type(cluster.trace("a", "b", udp=True), Trace)
         assert_type(cluster.request("http://web/"), Response)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, overload
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
@@ -12,6 +12,7 @@ from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
+from podwire.emulator.testing.commands import check_exit_code
 from podwire.emulator.testing.conditions import (
     UnreachableError,
     concerns_exit,
@@ -78,6 +79,26 @@ class ClusterObjects(ClusterLifecycle):
         client = self._api.client
         async with advised(self._api, namespace):
             await client.delete(resource, namespace, name, propagation_policy="Background")
+
+    @overload
+    async def wait(  # type: ignore[overload-overlap]  # "delete" is a str too
+        self,
+        name: str,
+        condition: Literal["delete"],
+        *,
+        namespace: str = "default",
+        timeout: float = TIMEOUT_S,
+    ) -> None: ...
+
+    @overload
+    async def wait(
+        self,
+        name: str,
+        condition: str = "ready",
+        *,
+        namespace: str = "default",
+        timeout: float = TIMEOUT_S,
+    ) -> Object: ...
 
     async def wait(
         self,
@@ -169,6 +190,7 @@ class ClusterObjects(ClusterLifecycle):
         stdin: str = "",
         container: str = "",
         namespace: str = "default",
+        check: bool = False,
     ) -> Completed:
         """Run a command in a pod or on a node, and return its ``Completed`` result.
 
@@ -178,18 +200,24 @@ class ClusterObjects(ClusterLifecycle):
         ``service/web`` or a label selector means one of its pods, a ready one if possible; without
         any it raises ``UsageError``.
 
-        A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist, and
+        A non-zero exit code is an error only with ``check=True``, which raises ``PodwireError``
+        with the end of the output.  Raises ``ApiError`` if the pod does not exist, and
         ``PodwireError`` if the command cannot be started, for example because the node has
         crashed, hangs or is powered off.
         """
+        check_switches(check=check)
         for word in (where, *argv):
             check_text("exec", word, "pass each word as a separate argument")
         if self._machines.find(where) is not None:
-            return await self._machines.run_on_node(where, argv, stdin)
-        api = self._api.client
-        async with advised(self._api, namespace):
-            namespace, where = await locate_pod(api, where, namespace)
-            return await self._machines.run_in_pod(api, namespace, where, argv, container, stdin)
+            done = await self._machines.run_on_node(where, argv, stdin)
+        else:
+            api = self._api.client
+            async with advised(self._api, namespace):
+                namespace, pod = await locate_pod(api, where, namespace)
+                done = await self._machines.run_in_pod(api, namespace, pod, argv, container, stdin)
+        if check:
+            check_exit_code(where, argv, done)
+        return done
 
     async def logs(
         self,

@@ -41,6 +41,7 @@ from podwire.emulator.testing.serving.process import check_startup_timeout
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
 from podwire.emulator.testing.serving.replicas import Replicas, is_running
+from podwire.emulator.testing.shown_warnings import show_warning
 from podwire.emulator.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
@@ -330,6 +331,12 @@ class ClusterPrograms(ClusterObjects):
         self._chaos.client_pods.append((namespace, name))
         stack.callback(self._chaos.client_pods.remove, (namespace, name))
         if (found := await self._find(PODS, namespace, name)) is None:
+            if name in self.nodes and not node and wanted is not DEFAULT_CLIENT:
+                show_warning(
+                    f"pod={name!r} is the name of a node, but creates a pod that can run on any "
+                    f"node; pass node={name!r} instead",
+                    RuntimeWarning,
+                )
             new = self._pod(name, namespace, {LABEL: name}, node or self._chaos.spared_node)
             try:
                 await stack.enter_async_context(new)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import shlex
 from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.observed import Completed
 
@@ -23,6 +25,8 @@ if TYPE_CHECKING:
 # With the fifth version a client can end the input.
 PROTOCOLS: Final = ("v5.channel.k8s.io",)
 STDIN, STDOUT, STDERR, ERROR, CLOSE = 0, 1, 2, 3, 255
+# An error quotes this many characters from the end of each stream, where the reason usually is.
+MAX_QUOTED_OUTPUT: Final = 1000
 
 
 async def run_in_pod(
@@ -89,6 +93,16 @@ async def run_on_node(node: NodeClient, argv: Sequence[str], *, stdin: str = "")
             elif "exit" in item:
                 code = item["exit"]
     return _completed(code, output[1], output[2])
+
+
+def check_exit_code(where: str, argv: Sequence[str], completed: Completed) -> None:
+    """Raise PodwireError with the end of a command's output if the command has failed."""
+    if completed.exit_code == 0:
+        return
+    lines = [f"{where}: {shlex.join(argv)} exited with {completed.exit_code}"]
+    for name, output in (("stdout", completed.stdout), ("stderr", completed.stderr)):
+        lines += [f"  {name}: {line}" for line in output[-MAX_QUOTED_OUTPUT:].splitlines()]
+    raise PodwireError("\n".join(map(printable, lines)))
 
 
 def _completed(code: int, out: bytearray, err: bytearray) -> Completed:

@@ -1,4 +1,4 @@
-"""``Cluster.call`` in virtual time."""
+"""``Cluster.call`` and ``exec`` in virtual time."""
 
 from __future__ import annotations
 
@@ -76,3 +76,18 @@ async def test_a_call_dies_with_its_pod_and_is_not_repeated(podwire_cluster: Clu
         with pytest.raises(PodwireError, match="pod/caller stopped before the function returned"):
             await call
         assert starts.empty()
+
+
+async def test_a_node_in_place_of_a_pod_draws_a_warning(podwire_cluster: Cluster) -> None:
+    with pytest.warns(RuntimeWarning, match="pass node='node-0' instead"):
+        assert await podwire_cluster.call(asyncio.sleep, 0, "done", pod="node-0") == "done"
+
+
+async def test_exec_checks_the_exit_code_on_request(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.exec("node-0", "kubectl", "run", "web", "--image=nginx", check=True)
+    await cluster.wait("pod/web")
+    for where in ("node-0", "web"):
+        assert (await cluster.exec(where, "cat", "/missing")).exit_code == 1
+        with pytest.raises(PodwireError, match=r"cat /missing exited with 1\n.*No such file"):
+            await cluster.exec(where, "cat", "/missing", check=True)
