@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from podwire.agents import networks
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.spec.options import ClusterOptions
+from podwire.emulator.cluster.spec.options import ClusterOptions, check_control_traffic
 from podwire.emulator.cluster.spec.topology_field import with_file
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
@@ -32,9 +32,13 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
             await cluster.apply("web.yaml")
             await cluster.wait("deployment/web")
 
-    ``file`` is the path of a cluster file.  The other arguments override its fields, like the
-    options of ``podwire up``: ``nodes`` is the number of nodes (default 3), ``network`` the pod
-    network (default ``"flannel"``), and ``era`` the period of the emulated node software
+    ``file`` is the path of a cluster file, or a mapping with its fields, such as
+    ``{"network": {"type": "calico", "holdTime": "3s"}}``.  Paths in a mapping are relative to the
+    working directory.
+
+    The other arguments override the file's fields, like the options of ``podwire up``: ``nodes``
+    is the number of nodes (default 3), ``network`` the pod network (default ``"flannel"``), and
+    ``era`` the period of the emulated node software
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
     ``rbac=True`` enforces roles and bindings.  ``system_pods=True`` runs kube-proxy and the
     network's daemons as DaemonSets.  ``ip_family`` is ``"ipv4"``, the default, ``"dual"`` or
@@ -58,6 +62,11 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     ``kube-scheduler``, which then run instead of the built-in control plane.  It needs real time.
     ``""`` selects the built-in control plane, whatever the cluster file has.
 
+    ``control_traffic="emulated"`` sends BGP sessions and the nodes' requests to etcd and the API
+    server over the emulated network, where captures show them and firewall rules apply.  Without
+    ``file``, the default is ``"host"``, which starts faster.  With it, the default is ``"auto"``,
+    which emulates them for up to five nodes.
+
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.
     An existing cluster of that name is never deleted or reused.
@@ -77,7 +86,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
 
     def __init__(
         self,
-        file: str | os.PathLike[str] | None = None,
+        file: str | os.PathLike[str] | Mapping[str, Any] | None = None,
         *,
         nodes: int | None = None,
         network: str | os.PathLike[str] | None = None,
@@ -95,6 +104,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
         kubernetes: str | os.PathLike[str] | None = None,
+        control_traffic: Literal["auto", "emulated", "host"] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
@@ -113,6 +123,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
             system_pods=bool(system_pods),
             timings=timings,
             images=images,
+            control_traffic=check_control_traffic(control_traffic),
             kubernetes=choose_kubernetes(kubernetes, time),
         )
         super().__init__(file, options, time)

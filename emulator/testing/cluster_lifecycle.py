@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 from typing import TYPE_CHECKING, Self
 
 from podwire.emulator.base.cpython.collector import COLLECTOR
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.host.server_programs import untested_warning
 from podwire.emulator.testing.backends.processes import Processes, RealTime
 from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.event_loop import running_loop
+from podwire.emulator.testing.given_file import GivenFile
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.known_exits import KnownExits
 from podwire.emulator.testing.search.plan import ChaosPlan
@@ -29,26 +28,13 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.serving.replica import Replica
 
 
-def _disables_dns(file: str | os.PathLike[str]) -> bool:
-    """Return whether a cluster file has ``dns: false``."""
-    from podwire.emulator.base.files.yamltext import load_yaml
-
-    try:
-        documents = load_yaml(read_text_file(os.fspath(file)))
-    except UsageError:
-        return False  # starting the cluster reports the error
-    return any(isinstance(each, dict) and each.get("dns") is False for each in documents)
-
-
 class ClusterLifecycle:
     """The life cycle of a cluster."""
 
-    def __init__(
-        self, file: str | os.PathLike[str] | None, options: ClusterOptions, time: str
-    ) -> None:
+    def __init__(self, file: object, options: ClusterOptions, time: str) -> None:
         self.name = options.name or f"test-{secrets.token_hex(4)}"
-        paths = [] if file is None else [os.fspath(file)]
-        if file is None:
+        given = GivenFile.of(file)
+        if file is None and options.control_traffic is None:
             # Over the emulated network, requests to the API server take half of a node's start.
             options = options._replace(control_traffic="host")
         self._machines: Machines
@@ -59,18 +45,19 @@ class ClusterLifecycle:
             with COLLECTOR.importing("podwire.emulator.testing.backends.virtual"):
                 from podwire.emulator.testing.backends.virtual import Simulated
 
-            text = read_text_file(paths[0]) if paths else None
-            topology = topology_option(options.topology, paths[0] if paths else None, text)
+            text = given.read()
+            topology = topology_option(options.topology, given.path, text)
             # With the file's directory as an option, the error is the one about virtual time.
             kubernetes = kubernetes_option(options.kubernetes, None, text)
             self._machines = Simulated(
                 read_spec(options._replace(text=text, kubernetes=kubernetes, topology=topology))
             )
         elif time == "real":
-            self._machines = Processes(self.name, [*to_flags(options), *paths])
+            paths = [] if given.path is None else [given.path]
+            self._machines = Processes(self.name, [*to_flags(options), *paths], inline=given.inline)
         else:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
-        self.has_dns = options.dns is not False and (file is None or not _disables_dns(file))
+        self.has_dns = options.dns is not False and not given.disables_dns()
         # Whether programs can resolve names.
         self._dns_answers = False
         self._chaos = ChaosPlan()

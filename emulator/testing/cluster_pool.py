@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing.backends.subcommands import expect_more
 from podwire.emulator.testing.cluster import Cluster
+from podwire.emulator.testing.given_file import GivenFile
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -33,12 +34,13 @@ class _Circumstances(NamedTuple):
     def now(cls, settings: Mapping[str, Any]) -> _Circumstances:
         """Those of a start at this moment."""
         environment = {name: value for name, value in os.environ.items() if name != CURRENT_TEST}
-        paths = (settings.get(name) for name in ("file", "topology_file", "network"))
+        file = GivenFile.of(settings.get("file"))
+        paths = (file.path, settings.get("topology_file"), settings.get("network"))
         changed_ns = []
         for path in filter(None, paths):
             with contextlib.suppress(OSError):
                 changed_ns.append(os.stat(path).st_mtime_ns)
-        return cls(dict(settings), os.getcwd(), environment, changed_ns)
+        return cls({**settings, "file": file}, os.getcwd(), environment, changed_ns)
 
 
 class ClusterPool:
@@ -66,8 +68,10 @@ class ClusterPool:
         if others_follow:
             expect_more()
         if self._ahead is not None:
+            # If the settings are invalid, the prepared cluster must remain in the pool.
+            now = _Circumstances.now(settings)
             (wanted, cluster), self._ahead = self._ahead, None
-            if wanted == _Circumstances.now(settings) and not outlive:
+            if wanted == now and not outlive:
                 # If it failed, the next one reports the reason.
                 with contextlib.suppress(PodwireError):
                     return cluster.start()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import sys
 import time
@@ -21,7 +22,6 @@ from podwire.emulator.cluster.spec.request import Request, topology_option, with
 from podwire.emulator.cluster.spec.topology_field import with_file
 
 if TYPE_CHECKING:
-    import argparse
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -70,6 +70,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="run in the background, and return when the cluster is ready",
     )
     add_lifetime_options(parser)
+    # The mapping of a podwire.Cluster: errors do not name it, and no path is relative to it.
+    parser.add_argument("--inline-file", help=argparse.SUPPRESS)
 
 
 def add_file_argument(parser: argparse.ArgumentParser) -> None:
@@ -143,9 +145,8 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
 def _request(args: argparse.Namespace) -> Request:
     if args.preset is not None and args.file is not None:
         raise UsageError("--preset cannot be combined with a cluster file")
-    text = (
-        read_file(args.file) if args.preset is None else networks.preset_text(args.preset, args.era)
-    )
+    path = args.inline_file or args.file
+    text = read_file(path) if args.preset is None else networks.preset_text(args.preset, args.era)
     request = Request(
         text,
         name_override(args.name, args.file, text),

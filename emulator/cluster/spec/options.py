@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.emulator.base.eras import ERAS
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.fabric.layout_fields import read_layout
 from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
@@ -67,6 +68,14 @@ class ClusterOptions(NamedTuple):
 
 
 DEFAULTS: Final = ClusterOptions()._asdict()
+
+
+def check_control_traffic(value: str | None) -> str | None:
+    """Return the value of the Python argument; raises UsageError for an unknown one."""
+    if value is not None and value not in CONTROL_TRAFFIC:
+        choices = ", ".join(map(repr, CONTROL_TRAFFIC))
+        raise UsageError(f"control_traffic: expected one of {choices}, got {value!r}")
+    return value
 
 
 class Flag(NamedTuple):

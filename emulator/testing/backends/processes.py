@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
+import tempfile
 from abc import abstractmethod
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -148,25 +150,53 @@ class RealTime(Machines):
 class Processes(RealTime):
     """The processes of ``podwire up``."""
 
-    def __init__(self, name: str, options: Sequence[str], *, disposable: bool = True) -> None:
-        """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync."""
+    def __init__(
+        self,
+        name: str,
+        options: Sequence[str],
+        *,
+        disposable: bool = True,
+        inline: str | None = None,
+    ) -> None:
+        """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync.
+
+        ``inline`` is the text of a cluster file that has no path.
+        """
         super().__init__(name)
         fresh = ("--fresh",) if disposable else ()
         self._options = ("--name", name, "--detach", *fresh, "--only-new", *options)
+        self._inline = inline
+        # Holds the temporary file with that text until the start has ended.
+        self._files = contextlib.ExitStack()
         # True from a successful ``up`` to the end: the cluster of that name is this one.
         self._is_started = False
         self._starting: Running | None = None
         # The supervisor, if it stops with this process at the latest.
         self._supervisor: Running | None = None
 
+    def _up(self, *, outlive: bool = False) -> tuple[str, ...]:
+        """Return the arguments of ``podwire``, which are valid until ``_files`` is closed."""
+        words = ("up", *self._options, *(() if outlive else (WITH_PARENT,)))
+        if self._inline is None:
+            return words
+        # The text can have passwords, and other users of the host can read a command line.
+        folder = self._files.enter_context(tempfile.TemporaryDirectory(prefix="podwire-"))
+        path = Path(folder, "cluster.json")
+        path.write_text(self._inline, encoding="utf-8")
+        return (*words, f"--inline-file={path}")
+
     async def start(self) -> None:
         """See ``Machines``."""
         await asyncio.to_thread(remove_leftovers)
-        if (starting := begin_podwire("up", *self._options, WITH_PARENT)) is not None:
+        with self._files:
+            await self._start(self._up())
+
+    async def _start(self, words: tuple[str, ...]) -> None:
+        if (starting := begin_podwire(*words)) is not None:
             self._initial = json.loads(await complete_later(starting))
             self._supervisor, self._is_started = starting, True
             return
-        await run_podwire("up", *self._options, WITH_PARENT)
+        await run_podwire(*words)
         self._is_started = True
         try:
             self._initial = await fetch_status(self._name)
@@ -176,13 +206,18 @@ class Processes(RealTime):
 
     def begin(self) -> bool:
         """Begin a start that ``start_now`` completes; False if only that can do it."""
-        self._starting = begin_podwire("up", *self._options, WITH_PARENT)
+        self._starting = begin_podwire(*self._up())
+        if self._starting is None:
+            self._files.close()
         return self._starting is not None
 
     def start_now(self, *, outlive: bool) -> None:
         """See ``RealTime``."""
+        with self._files:
+            self._start_now(self._up(outlive=outlive), outlive=outlive)
+
+    def _start_now(self, words: tuple[str, ...], *, outlive: bool) -> None:
         starting, self._starting = self._starting, None
-        words = ("up", *self._options, *(() if outlive else (WITH_PARENT,)))
         if starting is None:
             remove_leftovers()
             starting = begin_podwire(*words)
@@ -209,6 +244,7 @@ class Processes(RealTime):
             starting.terminate()
             if not starting.wait().exit_code:
                 self._supervisor, self._is_started = starting, True
+        self._files.close()
         self.stop_now()
 
     def begin_to_stop(self) -> None:

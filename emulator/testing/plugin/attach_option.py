@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.real_time import require_real_time
+from podwire.emulator.cluster.spec.options import check_control_traffic
 from podwire.emulator.cluster.spec.request import topology_option
 from podwire.emulator.cluster.spec.topology_field import with_file
 from podwire.emulator.cluster.state.stored import read_record
@@ -19,6 +19,7 @@ from podwire.emulator.testing.attached.backend import attachable_status
 from podwire.emulator.testing.attached.shape import mismatches
 from podwire.emulator.testing.backends.processes import run_blocking
 from podwire.emulator.testing.cluster import Cluster
+from podwire.emulator.testing.given_file import GivenFile
 from podwire.emulator.testing.plugin.header import add_header
 
 if TYPE_CHECKING:
@@ -93,11 +94,12 @@ def _mismatches(cluster: Cluster, arguments: Mapping[str, Any]) -> list[str]:
         return [f"time={time!r}: it runs in real time"]
     if not wanted:
         return []
-    path = os.fspath(wanted.pop("file")) if "file" in wanted else None
-    if path is not None:
-        wanted["text"] = read_text_file(path)
+    check_control_traffic(wanted.get("control_traffic"))
+    file = GivenFile.of(wanted.pop("file", None))
+    if (text := file.read()) is not None:
+        wanted["text"] = text
     option = with_file(wanted.pop("topology", None), wanted.pop("topology_file", None))
-    if topology := topology_option(option, path, wanted.get("text")):
+    if topology := topology_option(option, file.path, text):
         wanted["topology"] = topology
     if wanted.get("kubernetes"):
         wanted["kubernetes"] = os.path.abspath(wanted["kubernetes"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
@@ -16,7 +17,7 @@ from podwire.emulator.testing.plugin.search_options import options_of
 from podwire.emulator.testing.start_date import normalized_date
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
 WHERE: Final = "@pytest.mark.podwire"
 # The arguments that configure the run of the test instead of its cluster.
@@ -88,8 +89,8 @@ def _markers(item: pytest.Item) -> Iterator[Any]:
 def _arguments(marker: Any) -> dict[str, Any]:
     found = dict(marker.kwargs)
     if marker.args:
-        is_path = isinstance(marker.args[0], str | os.PathLike)
-        if len(marker.args) > 1 or "file" in found or not is_path:
+        is_file = isinstance(marker.args[0], str | os.PathLike | Mapping)
+        if len(marker.args) > 1 or "file" in found or not is_file:
             raise pytest.UsageError(
                 f"{WHERE}: only the cluster file can be a positional argument; name the others, "
                 "such as nodes=2"

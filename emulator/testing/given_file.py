@@ -1,0 +1,66 @@
+"""The ``file`` argument of ``Cluster``: the path of a cluster file, or a mapping of its fields."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+
+
+class GivenFile(NamedTuple):
+    """A cluster file's ``path``, or the ``inline`` text of a mapping; neither without a file."""
+
+    path: str | None = None
+    inline: str | None = None
+
+    @classmethod
+    def of(cls, file: object) -> GivenFile:
+        """Interpret the argument; raises UsageError.  Later changes of a mapping have no effect."""
+        if file is None:
+            return cls()
+        if isinstance(file, str | os.PathLike):
+            return cls(path=os.fspath(file))
+        if not isinstance(file, Mapping):
+            raise UsageError(
+                "file: expected the path of a cluster file or a mapping of its fields, "
+                f"got {file!r}"
+            )
+        # JSON is YAML, except for its escapes of characters beyond U+FFFF.
+        return cls(inline=json.dumps(_plain(file, ""), ensure_ascii=False))
+
+    def read(self) -> str | None:
+        """Return the text; raises UsageError."""
+        return self.inline if self.path is None else read_text_file(self.path)
+
+    def disables_dns(self) -> bool:
+        """Return whether it has ``dns: false``."""
+        if self.path is None:
+            return json.loads(self.inline or "{}").get("dns") is False
+        from podwire.emulator.base.files.yamltext import load_yaml
+
+        try:
+            documents = load_yaml(read_text_file(self.path))
+        except UsageError:
+            return False  # starting the cluster reports the error
+        return any(isinstance(each, dict) and each.get("dns") is False for each in documents)
+
+
+def _plain(value: object, field: str) -> object:
+    """Convert a field's value to the types of JSON; raises UsageError."""
+    if isinstance(value, Mapping):
+        prefix = f"{field}." if field else ""
+        return {str(name): _plain(each, f"{prefix}{name}") for name, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(each, f"{field}[{index}]") for index, each in enumerate(value)]
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    if value is None or isinstance(value, str | int | float):
+        return value
+    raise UsageError(
+        f"{field}: expected a string, number, boolean, list or mapping, as in a cluster file, "
+        f"got {value!r}"
+    )
