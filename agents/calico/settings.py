@@ -37,6 +37,9 @@ BGP_PORT: Final = 1790
 BLOCK_SIZE6: Final = 122
 # For one hop (RFC 5881) and for several (RFC 5883).
 BFD_PORTS: Final = (3784, 4784)
+# BIRD's hold time, which Calico keeps, and the range of an OPEN message (RFC 4271, section 4.2).
+HOLD_S: Final = 240
+HOLD_RANGE_S: Final = (3, 65535)
 
 
 class BfdSettings(NamedTuple):
@@ -100,6 +103,10 @@ class CalicoNetworkSettings(Network):
             "The host port of the BGP speakers; those for IPv6 use the next port. The standard "
             "port 179 needs privileges."
         ),
+        "holdTime": (
+            "The BGP hold time that nodes offer, at least `3s`. A session closes when its peer has "
+            "been silent for the shorter of the two offers."
+        ),
         "bfd": (
             "Run BFD with every BGP peer. It is off by default; with `bfd: {}` a failed peer is "
             "detected in 0.3 s."
@@ -129,6 +136,7 @@ class CalicoNetworkSettings(Network):
     as_per_rack: bool = False
     reserved: tuple[str, ...] = ()
     max_blocks: int = 0
+    hold_s: int = HOLD_S
     given: frozenset[str] = field(default=frozenset(), compare=False)
 
     @classmethod
@@ -159,6 +167,7 @@ class CalicoNetworkSettings(Network):
             _autodetection(fields),
             reserved=_reserved(fields),
             max_blocks=fields.number("maxBlocksPerHost", 0, 0),
+            hold_s=fields.whole_seconds("holdTime", HOLD_S, *HOLD_RANGE_S),
             given=frozenset(
                 name for name in ("blockSize", "ipipMode", "natOutgoing") if name in fields
             ),

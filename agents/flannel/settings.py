@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 BACKENDS: Final = ("vxlan", "host-gw")
 MAX_SUBNET_LEN: Final = 30
+# flannel's subnetTTL, and the shortest lease that etcd grants.
+LEASE_S: Final = 86400
+MIN_LEASE_S: Final = 2
 
 
 def read_reservations(
@@ -99,6 +102,10 @@ class FlannelNetworkSettings(Network):
             "Fixed subnets by node address, such as `{172.17.4.201: 10.2.59.0/24}`. With IPv6, the "
             "node gets the IPv6 subnet with the same number."
         ),
+        "leaseDuration": (
+            "The time after which a subnet's lease expires unless its node renews it, from `2s` "
+            "to `24h`."
+        ),
         "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
         "iface": (
             "`--iface`: the name or address of the interface for traffic between nodes, or a list "
@@ -123,6 +130,7 @@ class FlannelNetworkSettings(Network):
     iface: IfaceOptions = DEFAULT_OPTIONS
     # Pairs of a node's name and its --public-ip.
     public_ips: tuple[tuple[str, str], ...] = ()
+    lease_s: int = LEASE_S
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
@@ -153,7 +161,10 @@ class FlannelNetworkSettings(Network):
         reservations = () if listed is None else read_reservations(listed, pod_cidr, subnet_len)
         policies = fields.boolean("networkPolicies", default=False)
         iface, public_ips = _iface_options(fields), _public_ips(fields)
-        return cls(pod_cidr, subnet_len, backend, reservations, policies, iface, public_ips)
+        lease_s = fields.whole_seconds("leaseDuration", LEASE_S, MIN_LEASE_S, LEASE_S)
+        return cls(
+            pod_cidr, subnet_len, backend, reservations, policies, iface, public_ips, lease_s
+        )
 
     def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:
         """Raise UsageError for a range that is too small, also for a reservation."""

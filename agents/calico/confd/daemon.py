@@ -331,6 +331,7 @@ class _Confd:
 
     def _plan(self, state: State) -> BgpPlan | None:
         services = self._services()
+        hold_s = self._config.timers.hold_s
         try:
             return make_plan(
                 state,
@@ -338,6 +339,7 @@ class _Confd:
                 services,
                 router_id=self._config.router_id,
                 bfd=self._config.bfd,
+                hold_s=None if hold_s == CALICO_TIMERS.hold_s else hold_s,
             )
         except UsageError as error:
             self._log_problems((str(error),))

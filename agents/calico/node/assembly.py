@@ -270,7 +270,7 @@ class CalicoNode(NodeNetwork):
                 self._config.kubernetes_name,
                 self._config.root,
                 router_id="" if version == 4 else format_ip(self._address.ip),
-                timers=TIMERS,
+                timers=dataclasses.replace(TIMERS, hold_s=self._settings.hold_s),
                 bfd=bfd_options(self._settings),
                 on_missing_passwords=lambda why: self._missing_passwords.update({version: why}),
                 version=version,

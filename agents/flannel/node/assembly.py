@@ -80,6 +80,7 @@ class FlannelNode(NodeNetwork):
         self._public_ip = dict(network.public_ips).get(machine.config.name, "")
         self._options = network.iface._replace(public_ip=self._public_ip)
         self._backend_type = network.backend
+        self._lease_s = network.lease_s
         self._network = network
         # The addresses that this node's lease has had.
         self._public_ips = set(machine.config.machine.addresses)
@@ -346,6 +347,7 @@ class FlannelNode(NodeNetwork):
             subnet_file=str(config.root / SUBNET_FILE),
             docker_opts_file=str(config.root / "run/flannel/flannel_docker_opts.env"),
             iface=self._machine.nic,
+            ttl_s=self._lease_s,
             behavior=config.era.flannel,
             vxlan_source_ports=self._machine.vxlan_source_ports,
             servers=self._machine.servers,

@@ -32,6 +32,7 @@ from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, par
 from podwire.agents.flannel.node.family import FamilyBackend, Knowledge
 from podwire.agents.flannel.node.netlink import FlannelKernel, NodeNamespace
 from podwire.agents.flannel.node.registry import LeaseRegistry
+from podwire.agents.flannel.settings import LEASE_S
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -65,6 +66,8 @@ CONFIG_RETRY_S: Final = 1.0
 CONFIG_RETRY: Final = BackoffPolicy(0.05, CONFIG_RETRY_S)
 # Between attempts to renew a lease, as in flannel.
 RENEW_RETRY_S: Final = 60.0
+# A short lease is retried sooner, so that this many attempts fit before it expires.
+MIN_RENEW_ATTEMPTS: Final = 4
 # flannel's --subnet-lease-renew-margin may be 1 to 1439 minutes.
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
 # After an error of the watch, as in flannel.
@@ -104,7 +107,7 @@ class FlannelConfig:
     # Other addresses under which the node may hold the lease of its previous subnet.
     former_ips: frozenset[int] = frozenset()
     prefix: str = PREFIX
-    ttl_s: int = 86400
+    ttl_s: int = LEASE_S
     renew_margin_s: int = 3600
     ip_masq: bool = True
     forward_rules: bool = True
@@ -451,6 +454,8 @@ class _Flanneld:
 
     async def _renew_loop(self) -> None:
         margin_s = min(self._config.renew_margin_s, self._config.ttl_s / 2)
+        retry_s = min(RENEW_RETRY_S, margin_s / MIN_RENEW_ATTEMPTS)
+        pause = "1 min" if retry_s == RENEW_RETRY_S else f"{retry_s:g} s"
         while True:
             self._lease_changed.clear()
             lease = self._lease
@@ -465,14 +470,14 @@ class _Flanneld:
             try:
                 await self._renew()
             except (EtcdError, OSError) as error:
-                self._log.error("Error renewing lease (trying again in 1 min): %s", error)
+                self._log.error("Error renewing lease (trying again in %s): %s", pause, error)
                 if (left_s := lease.expires_at - self._env.clock.monotonic()) > 0:
                     self._log.info(
                         "flannel lease of %s expires in %s, then other nodes delete their routes",
                         lease.subnet,
                         format_left(left_s),
                     )
-                await asyncio.sleep(RENEW_RETRY_S)
+                await asyncio.sleep(retry_s)
 
     async def _renew(self) -> None:
         await self._env.gate.until_open()

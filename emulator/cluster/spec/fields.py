@@ -129,6 +129,16 @@ class Fields:
             raise UsageError(f"{self.path(name)}: {value!r} is not a duration{least}, such as 90s")
         return seconds
 
+    def whole_seconds(self, name: str, default: int, low: int, high: int) -> int:
+        """A duration from ``low`` to ``high`` seconds, for a protocol that counts in seconds."""
+        seconds = self.seconds(name, default, low)
+        if seconds > high or seconds != int(seconds):
+            raise UsageError(
+                f"{self.path(name)}: must be whole seconds between {low}s and {high}s, "
+                f"got {seconds:g}s"
+            )
+        return int(seconds)
+
     def number(self, name: str, default: int, low: int = -_NO_LIMIT, high: int = _NO_LIMIT) -> int:
         """An integer from ``low`` to ``high``, inclusive."""
         value = self.get(name, default)

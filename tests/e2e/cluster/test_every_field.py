@@ -396,6 +396,17 @@ async def flannel_interface(cluster: Cluster) -> None:
     assert "Defaulting external address" not in found.string
 
 
+@check("flannel", "network.leaseDuration")
+async def flannel_lease(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "journalctl -u flanneld", r"Waiting for (29|30)m\S* to renew")
+
+
+@check("calico", "network.holdTime")
+async def calico_hold_time(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "birdc show protocols all", r"Hold timer: +[\d.]+/180")
+    await expect(cluster, "edge", "cat /etc/calico/confd/config/bird.cfg", "hold time 180;")
+
+
 @check("calico", "network.ipAutodetectionMethod")
 async def calico_interface(cluster: Cluster) -> None:
     await expect(cluster, "edge", "journalctl -u felix", f"{EDGE}/24 on matching interface eth0")

@@ -53,6 +53,8 @@ class BgpPlan:
     problems: tuple[str, ...]
     # BFD with every peer that has a source address; None: no BFD.
     bfd: BfdOptions | None = None
+    # The hold time that the files state; None if the speaker has BIRD's default.
+    hold_s: int | None = None
 
     @property
     def version(self) -> int:
@@ -75,6 +77,7 @@ def make_plan(
     *,
     router_id: str = "",
     bfd: BfdOptions | None = None,
+    hold_s: int | None = None,
 ) -> BgpPlan | None:
     """Compute a node's configuration; None for a node without an address of the state's family.
 
@@ -112,6 +115,7 @@ def make_plan(
         log_level=str(config.get("logSeverityScreen") or "Info"),
         problems=(*state.problems, *problems, *missing),
         bfd=bfd,
+        hold_s=hold_s,
     )
 
 

@@ -285,6 +285,8 @@ def session_text(plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> 
         lines.append(f"allow local as {peer.allow_local_as};")
     if peer.restart_s is not None:
         lines.append(f"graceful restart time {peer.restart_s};")
+    if plan.hold_s is not None:
+        lines.append(f"hold time {plan.hold_s};")
     if peer.keepalive_s is not None:
         lines.append(f"keepalive time {peer.keepalive_s};")
     if peer.password is not None and passwords.get(peer.password):
