@@ -59,6 +59,7 @@ if TYPE_CHECKING:
         State,
         Topology,
     )
+    from podwire.emulator.net.wire.messages import ProtocolMessage
     from podwire.emulator.reach.core.report import (
         Connection,
         FlowResult,
@@ -136,6 +137,7 @@ __all__ = [
     "Prefix",
     "ProcessFault",
     "Program",
+    "ProtocolMessage",
     "ReachFinding",
     "ReachInput",
     "Reachability",
@@ -182,6 +184,7 @@ _SOURCES = {
     "emulator.net.topology": (
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
+    "emulator.net.wire.messages": "ProtocolMessage",
     "emulator.reach.core.report": "Connection FlowResult PolicyChange ReachFinding Verdict",
     "emulator.reach.result": "Reachability",
     "emulator.reach.run": "ReachInput reach",

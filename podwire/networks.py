@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.wire.messages import MessageParser, ProtocolMessage
     from podwire.emulator.userland.shell.context import Command, ShellContext
 
 __all__ = [
@@ -67,6 +68,7 @@ __all__ = [
     "Kernel",
     "LinkQuality",
     "Machine",
+    "MessageParser",
     "Misconfiguration",
     "NetNs",
     "Network",
@@ -78,6 +80,7 @@ __all__ = [
     "PodRules",
     "Ports",
     "Prefix",
+    "ProtocolMessage",
     "Question",
     "Reason",
     "RoleEnv",
@@ -132,6 +135,7 @@ _SOURCES = {
     "emulator.net.stack.ip.fib": "NextHop Route RouteType",
     "emulator.net.stack.kernel": "Kernel",
     "emulator.net.stack.netns": "NetNs",
+    "emulator.net.wire.messages": "MessageParser ProtocolMessage",
     "emulator.userland.shell.context": "Command ShellContext",
 }
 

@@ -188,7 +188,7 @@ class Network:
     def message_parsers(cls) -> Sequence[MessageParser]:
         """Return the parsers of the network's messages, for ``tcpdump -v``, captures and the map.
 
-        BGP and memberlist on their standard ports are decoded in every cluster.
+        BGP and memberlist are decoded in every cluster.
         """
         return ()
 

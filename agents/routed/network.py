@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from podwire.agents.pod_network import Network, Traffic, require_subnets
+from podwire.agents.routed.core.captured import parse_datagram
 from podwire.agents.routed.core.messages import PORT
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import ROUTED
+from podwire.emulator.net.wire.messages import MessageParser
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -54,6 +56,11 @@ class RoutedNetwork(Network):
     def traffic(self) -> Sequence[Traffic]:
         """Return the port of the protocol's messages."""
         return (Traffic("the routing protocol", "udp", PORT),)
+
+    @classmethod
+    def message_parsers(cls) -> Sequence[MessageParser]:
+        """Return the parser of the protocol's messages, which does not need the user's file."""
+        return (MessageParser("udp", PORT, parse_datagram),)
 
     def warm_up(self) -> None:
         """Import the modules of nodes."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from podwire.agents.pod_network import Traffic
 from podwire.agents.weave.settings import MAX_NODES, WEAVE, WEAVE_NPC, WeaveNetworkSettings
+from podwire.emulator.net.wire.messages import MessageParser
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -51,6 +52,14 @@ class Weave(WeaveNetworkSettings):
 
         frames = Traffic("Weave's frames", "udp", PORT, carries_pods=True)
         return Traffic("Weave's mesh", "tcp", PORT, session="mesh"), frames
+
+    @classmethod
+    def message_parsers(cls) -> Sequence[MessageParser]:
+        """Return the parsers of the mesh's connections and of sleeve's own frames."""
+        from podwire.agents.weave.core.captured import parse_datagram, parse_segment
+        from podwire.agents.weave.core.mesh.settings import PORT
+
+        return MessageParser("tcp", PORT, parse_segment), MessageParser("udp", PORT, parse_datagram)
 
     def warm_up(self) -> None:
         """Import the modules of nodes."""

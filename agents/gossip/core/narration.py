@@ -69,16 +69,17 @@ def advertisements(
         return
     if old is None or old.state in GONE:
         old = new._replace(meta=b"")
-    subnets = _subnets_of(new)
-    if subnets and subnets != _subnets_of(old):
+    subnets = subnets_of(new.meta)
+    if subnets and subnets != subnets_of(old.meta):
         yield f"advertises {listed(subnets, MAX_NAMED)}"
     if problems_of(new) != problems_of(old):
         problems = describe_problems(new, members)
         yield f"advertises that {problems}" if problems else "no longer advertises a faulty link"
 
 
-def _subnets_of(record: MemberRecord) -> tuple[Prefix, ...]:
-    tags = NodeTags.parse(record.meta) if NodeTags.are_in(record.meta) else None
+def subnets_of(meta: bytes) -> tuple[Prefix, ...]:
+    """Return the pod subnets that a member's tags advertise."""
+    tags = NodeTags.parse(meta) if NodeTags.are_in(meta) else None
     if tags is None:
         return ()
     return tags.pods if tags.pods6 is None else (*tags.pods, tags.pods6)

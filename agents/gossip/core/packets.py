@@ -103,14 +103,20 @@ def emit_label(label: bytes) -> bytes:
     return bytes((MessageType.HAS_LABEL, len(label))) + label if label else b""
 
 
-def remove_label(data: bytes, label: bytes) -> bytes:
-    """What follows the label, which must be the cluster's."""
+def split_label(data: bytes) -> tuple[bytes, bytes]:
+    """Return the label, which is empty if there is none, and what follows it."""
     there = b""
     if data[:1] == _HAS_LABEL_TYPE:
         size = data[1] if len(data) > 1 else 0
         there, data = data[2 : 2 + size], data[2 + size :]
         if not size or len(there) != size:
             raise GossipMessageError("the label is truncated or empty")
+    return there, data
+
+
+def remove_label(data: bytes, label: bytes) -> bytes:
+    """What follows the label, which must be the cluster's."""
+    there, data = split_label(data)
     if there != label:
         raise GossipMessageError(f"label {there!r} does not match this cluster's label {label!r}")
     return data

@@ -116,9 +116,11 @@ def emit_stream(
 class StreamReader:
     """Reads the one message of a stream from pieces of any size."""
 
-    def __init__(self, *, keys: KeyRing | None = None, label: bytes = b"") -> None:
+    def __init__(
+        self, *, keys: KeyRing | None = None, label: bytes = b"", max_unpacked: int = MAX_STREAM
+    ) -> None:
         self._input = _Input()
-        self._reading = _read(self._input, keys, label)
+        self._reading = _read(self._input, keys, label, max_unpacked)
 
     def receive_data(self, data: bytes) -> StreamMessage | None:
         """Return the message once it is complete; raises GossipMessageError for invalid data."""
@@ -184,7 +186,7 @@ class _Input:
 
 
 def _read(
-    source: _Input, keys: KeyRing | None, label: bytes
+    source: _Input, keys: KeyRing | None, label: bytes, max_unpacked: int
 ) -> Generator[None, None, StreamMessage]:
     first = yield from source.octets(1)
     there = b""
@@ -207,7 +209,7 @@ def _read(
     if first[0] == MessageType.COMPRESSED:
         fields = yield from source.value()
         _reject_trailing(source)
-        source = _Input(decompress(fields, MAX_STREAM))
+        source = _Input(decompress(fields, max_unpacked))
         first = yield from source.octets(1)
     message = yield from _message(source, first[0])
     _reject_trailing(source)

@@ -64,11 +64,12 @@ class MessageParser:
     """Decodes the packets from or to a port: ``MessageParser("udp", 520, parse_rip)``.
 
     ``parse`` receives the payload of one UDP datagram or TCP segment, and returns or yields its
-    messages.  It may raise any exception for bytes that it cannot read.
+    messages.  It may raise any exception for bytes that it cannot read.  A ``port`` of None
+    matches all ports, for a format that cannot be mistaken for another.
     """
 
     transport: str
-    port: int
+    port: int | None
     parse: Callable[[bytes], Iterable[ProtocolMessage]]
 
     def __post_init__(self) -> None:
@@ -85,7 +86,8 @@ def parse_messages(
     """
     found: list[ProtocolMessage] = []
     for parser in parsers:
-        if payload and not found and parser.transport == transport and parser.port in ports:
+        applies = parser.transport == transport and parser.port in (None, *ports)
+        if applies and payload and not found:
             # Any pod can send any bytes, and a plug-in's parser must not end a capture over them.
             with contextlib.suppress(Exception):
                 found.extend(itertools.islice(parser.parse(payload), MAX_MESSAGES))

@@ -54,15 +54,20 @@ def _summarize_update(body: bytes, with_path_ids: Collection[Afi]) -> str:
     return "; ".join(f"{verb} {_named(found)}" for verb, found in changes.items() if found)
 
 
+def unicast_blocks(ipv4_block: bytes, other: MpReach | MpUnreach | None) -> list[tuple[Afi, bytes]]:
+    """Return the blocks of unicast prefixes that an UPDATE announces or withdraws, by family."""
+    blocks = [(Afi.IPV4, ipv4_block)]
+    if other is not None and other.afi in tuple(Afi) and other.safi == SAFI_UNICAST:
+        blocks.append((Afi(other.afi), other.nlri))
+    return blocks
+
+
 def _prefixes(
     ipv4_block: bytes, other: MpReach | MpUnreach | None, with_path_ids: Collection[Afi]
 ) -> list[tuple[Afi, bytes]]:
     """Return the family and the key of each unicast prefix."""
-    blocks = [(Afi.IPV4, ipv4_block)]
-    if other is not None and other.afi in tuple(Afi) and other.safi == SAFI_UNICAST:
-        blocks.append((Afi(other.afi), other.nlri))
     found: list[tuple[Afi, bytes]] = []
-    for afi, block in blocks:
+    for afi, block in unicast_blocks(ipv4_block, other):
         if afi in with_path_ids:
             found += ((afi, key) for _, key in split_path_nlri(afi, block))
         else:

@@ -21,8 +21,8 @@ MAX_FRAME: Final = 10 << 20
 # The first frame, from a peer that is not identified yet; upstream's has some 250 octets.
 MAX_FIRST_FRAME: Final = 1 << 14
 
-_HEADER: Final = len(PROTOCOL) + 2
-_LENGTH: Final = 4
+HEADER_SIZE: Final = len(PROTOCOL) + 2
+LENGTH_SIZE: Final = 4
 
 
 class Wire:
@@ -73,7 +73,7 @@ class Wire:
             self._sent += 1
         if len(body) > MAX_FRAME:
             raise MeshError(f"outgoing message exceeds maximum size: {len(body)} > {MAX_FRAME}")
-        return len(body).to_bytes(_LENGTH, "big") + body
+        return len(body).to_bytes(LENGTH_SIZE, "big") + body
 
     def _take(self, size: int) -> bytes:
         taken = bytes(self._buffer[:size])
@@ -84,9 +84,9 @@ class Wire:
         start = bytes(self._buffer[: len(PROTOCOL)])
         if not PROTOCOL.startswith(start):
             raise MeshError(f"remote protocol header not recognised: {start!r}")
-        if len(self._buffer) < _HEADER:
+        if len(self._buffer) < HEADER_SIZE:
             return False
-        least, most = self._take(_HEADER)[len(PROTOCOL) :]
+        least, most = self._take(HEADER_SIZE)[len(PROTOCOL) :]
         version = min(most, MAX_VERSION)
         if max(least, MIN_VERSION) > version:
             raise MeshError(
@@ -132,14 +132,14 @@ class Wire:
         return True
 
     def _read_frame(self, frames: list[bytes]) -> bool:
-        if len(self._buffer) < _LENGTH:
+        if len(self._buffer) < LENGTH_SIZE:
             return False
-        size = int.from_bytes(self._buffer[:_LENGTH], "big")
+        size = int.from_bytes(self._buffer[:LENGTH_SIZE], "big")
         if size > self._limit:
             raise MeshError(f"incoming message exceeds maximum size: {size} > {self._limit}")
-        if len(self._buffer) < _LENGTH + size:
+        if len(self._buffer) < LENGTH_SIZE + size:
             return False
-        body: bytes | None = self._take(_LENGTH + size)[_LENGTH:]
+        body: bytes | None = self._take(LENGTH_SIZE + size)[LENGTH_SIZE:]
         if self._receiver is not None and body is not None:
             body = self._receiver.open(body, self._received)
             self._received += 1
