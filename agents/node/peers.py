@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.agents.node.core.peer_claims import PeerClaims
 from podwire.emulator.base.errors import UsageError, WireError
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address, LinkTransport
-
-_WHY_GONE: Final = "lost its link to the underlay; routes to it last until the network removes them"
 
 
 class Peers:
@@ -41,8 +39,6 @@ class Peers:
         self._own = own
         own_socket = config.host, config.carrier_port
         self._claims = PeerClaims(own_socket, shared_host=config.shared_host)
-        # Names of nodes whose entry was removed.
-        self._left: set[str] = set()
         # The addresses of learned peers, by the source of their first datagram.
         self._learned: dict[Address, int] = {}
 
@@ -51,15 +47,10 @@ class Peers:
     ) -> tuple[list[UnderlayEntry], list[UnderlayEntry]]:
         """Apply reported changes; return the machines that were set, and those that were lost."""
         for entry in removed:
-            self._left.add(entry.name)
-            # A node that was removed and one that lost power look the same from here.
-            self._env.log_event("node is unreachable", f"{entry.name} ({entry.ip}) {_WHY_GONE}")
+            # Only the emulator knows this.  In a terminal, it would read as the pod network's news.
+            self._env.log.debug("%s (%s) has left the underlay", entry.name, entry.ip)
             self._driver.del_peer(entry.ip_number)
         self._links.add_nodes(up)
-        for entry in up:
-            if entry.name in self._left:
-                self._left.remove(entry.name)
-                self._env.log_event("node is back", f"{entry.name} ({entry.ip})")
         current, outdated = self._claims.apply(up, removed)
         for entry in outdated:
             self._driver.del_peer(entry.ip_number)

@@ -43,6 +43,8 @@ SNAPSHOT_PAUSE_S = 0.001
 # last one's.
 MIN_LOG_BYTES = 64 * 1024
 MIN_LOG_SHARE = 0.1
+# The keys by which the emulator's processes find each other.  A real cluster has none of them.
+_EMULATOR_PREFIX = b"/podwire/"
 
 
 class Caller(Protocol):
@@ -362,10 +364,16 @@ class Member:
             else:
                 for lease in self.engine.expire(now=now):
                     if lease.keys:
-                        self.env.log_event("lease expired", _describe(lease))
+                        self._log_expiry(lease)
                         self._expired_keys.update(lease.keys)
                 self.schedule_flush()
                 await asyncio.sleep(EXPIRY_INTERVAL_S)
+
+    def _log_expiry(self, lease: Lease) -> None:
+        if all(key.startswith(_EMULATOR_PREFIX) for key in lease.keys):
+            self.env.log.debug("lease expired: %s", _describe(lease))
+        else:
+            self.env.log_event("lease expired", _describe(lease))
 
     async def _send_progress(self) -> None:
         while True:

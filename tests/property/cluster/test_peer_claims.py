@@ -56,3 +56,5 @@ def test_the_table_equals_one_computed_from_all_reports(
             socket: each.ip_number for socket, each in newest.items()
         }
     env.log.error.assert_not_called()
+    # In a terminal, an event would read as something that the pod network has detected.
+    env.log_event.assert_not_called()

@@ -8,6 +8,7 @@ import random
 
 import pytest
 
+from podwire.agents.node import underlay_map
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_events import describe_change
@@ -56,6 +57,8 @@ async def test_etcd_logs_each_change_of_a_lease_or_claim_once_and_no_other_key(c
         await client.put(claim, b'{"state": "pending"}')
         await client.put(claim, b'{"state": "confirmed"}')
         await client.delete(claim)
+        await client.lease_grant(2, 0xAA)
+        await client.put(underlay_map.PREFIX + b"172.17.4.201", b"{}", lease=0xAA)
         await client.lease_grant(2, 0xAB)
         await client.put(subnet, b'{"PublicIP": "172.17.4.201"}', lease=0xAB)
         while await client.leases():
