@@ -31,6 +31,9 @@ LOOK_UP_S: Final = 1.0
 CHECK_FIXED_S: Final = 30.0
 # A node that starts later gets this long to join by itself, so that not all nodes connect to it.
 HEAD_START_S: Final = 0.5
+# A separately started node is a seed long before it runs.  From its first response, it gets this
+# long to join through one member, whose gossip then introduces it to the others.
+NEWCOMER_S: Final = 2.0
 # If an exchange takes longer than this, the next one begins.
 EXCHANGE_S: Final = 0.5
 
@@ -41,8 +44,12 @@ class _Attempt:
 
     seq: int
     ping_at: float
+    # A seed that first responds after this time has started later than this node.
+    newcomer_after: float
     wait_s: float = RETRY.initial_s
     has_responded: bool = False
+    # When a newcomer's time to join by itself ends.
+    join_at: float = -math.inf
 
 
 class Joiner:
@@ -88,6 +95,9 @@ class Joiner:
         """Handle an ack, which may be that of a seed."""
         for attempt in self._attempts.values():
             if attempt.seq == seq:
+                is_newcomer = self._seeds.can_move and now > attempt.newcomer_after
+                if is_newcomer and not attempt.has_responded:
+                    attempt.join_at = now + NEWCOMER_S
                 attempt.has_responded = True
                 self._busy_until = max(self._busy_until, now)
 
@@ -98,7 +108,7 @@ class Joiner:
     def get_timer(self) -> float:
         """Return when ``handle_timer`` has something to do."""
         times = (
-            self._busy_until if attempt.has_responded else attempt.ping_at
+            max(self._busy_until, attempt.join_at) if attempt.has_responded else attempt.ping_at
             for attempt in self._attempts.values()
         )
         return min((self._look_up_at, *times))
@@ -111,7 +121,7 @@ class Joiner:
         self._release_former_seeds()
         for seed, attempt in self._attempts.items():
             if attempt.has_responded:
-                if self._busy_until <= now:
+                if max(self._busy_until, attempt.join_at) <= now:
                     attempt.has_responded = False
                     attempt.ping_at = now + attempt.wait_s
                     self._exchange(seed.ip, seed.port, now)
@@ -124,9 +134,10 @@ class Joiner:
         self._seeds.refresh()
         self._look_up_at = now + (LOOK_UP_S if self._seeds.can_move else CHECK_FIXED_S)
         first_at = now + HEAD_START_S if self._has_started else now
+        newcomer_after = now if self._has_started else now + NEWCOMER_S
         self._has_started = True
         self._attempts = {
-            seed: self._attempts.get(seed) or _Attempt(self._next_seq(), first_at)
+            seed: self._attempts.get(seed) or _Attempt(self._next_seq(), first_at, newcomer_after)
             for seed in self._seeds.by_name.values()
             if self._is_missing(seed) and not self._table.is_leaving
         }

@@ -64,11 +64,8 @@ class Presenter:
         return bool(re.search(rf"^\S+ I {pattern}$", new, re.MULTILINE))
 
     def expect(self, line: str) -> None:
-        accepted = [line]
-        if " join" in line:  # either of the two nodes can send the request
-            accepted.append(re.sub(r"(?<=node-)[01]", lambda found: str(1 - int(found[0])), line))
         try:
-            wait_for(line, lambda: any(map(self.has_printed, accepted)))
+            wait_for(line, lambda: self.has_printed(line))
         except BaseException as error:
             error.add_note(self.screen(terminal_of(line)))
             raise

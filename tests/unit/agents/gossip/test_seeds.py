@@ -118,6 +118,23 @@ def test_a_seed_that_moves_gets_time_to_join_by_itself() -> None:
     assert own.run_to(1.5) == [(1.5, 8)]
 
 
+@pytest.mark.parametrize("seeds", [(2,), (2, 3)], ids=["new", "listed"])
+@pytest.mark.parametrize("joins_by_itself", [True, False])
+def test_a_newcomer_acts_first_however_slowly_it_starts(seeds, joins_by_itself: bool) -> None:
+    own = Node(node(2), seeds=seeds)
+    own.run_to(0)
+    own.places[3] = 3
+    own.run_to(10)
+    # It responds to several pings that have waited in its socket.
+    for now in (10, 10.5):
+        own.joiner.acked(own.seqs[3], now)
+        own.run_to(now + 0.5)
+    if joins_by_itself:
+        own.learn(node(3))
+    own.run_to(20)
+    assert own.joined == ([] if joins_by_itself else [(12, 3)])
+
+
 def test_a_fixed_seed_is_pinged_again_only_when_its_member_is_forgotten() -> None:
     own = Node(node(2), node(3, LEFT), can_move=False)
     assert own.run_to(1) == []
