@@ -435,7 +435,7 @@ REPLICA = {"replica": "coredns-a", "by": "forward", "question": "web.x"}
     ("fields", "line"),
     [
         ({"source": "hosts"}, "lookup: web is a (/etc/hosts)"),
-        ({"source": "api", "duration_s": 0.019}, "lookup: web is a (the API server)"),
+        ({"source": "api", "duration_s": 0.019}, "lookup: web is a (according to the API server)"),
         ({"duration_s": 0.02}, f"lookup: web is a ({DNS}, 20 ms)"),
         ({"addresses": (*"abcde",)}, f"lookup: web is a, b, c and 2 more ({DNS})"),
         (

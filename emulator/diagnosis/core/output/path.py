@@ -141,7 +141,7 @@ def _source_text(lookup: Lookup) -> str:
     if lookup.source == "hosts":
         text = "/etc/hosts"
     elif lookup.source == "api":
-        text = "the API server"
+        text = "according to the API server"
     else:
         text = f"DNS server {', '.join(lookup.servers)}"
     if lookup.replica:
