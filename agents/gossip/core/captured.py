@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def parse_datagram(payload: bytes) -> Iterator[ProtocolMessage]:
     """Return the messages of a datagram, whichever label it has."""
     _, data = split_label(payload)
-    return map(_describe, parse_packet(data))
+    return filter(None, map(_describe, parse_packet(data)))
 
 
 def parse_segment(payload: bytes) -> Iterator[ProtocolMessage]:
@@ -35,15 +35,15 @@ def parse_segment(payload: bytes) -> Iterator[ProtocolMessage]:
         yield _message("sync", join=message.join, members=len(message.members))
         for each in message.members:
             yield _message("member", node=each.name, state=each.state.name.lower(), **_record(each))
-    elif message is not None:
-        yield _describe(message)
+    elif message is not None and (described := _describe(message)):
+        yield described
 
 
 def _message(kind: str, **fields: object) -> ProtocolMessage:
     return ProtocolMessage("gossip", kind, fields)
 
 
-def _describe(message: messages.Message) -> ProtocolMessage:
+def _describe(message: messages.Message) -> ProtocolMessage | None:
     match message:
         case messages.Ping():
             return _describe_ping(message)
@@ -91,8 +91,8 @@ def _record(record: messages.Alive | MemberRecord) -> dict[str, Any]:
     }
 
 
-def _describe_user_message(payload: bytes) -> ProtocolMessage:
-    """Describe a message of serf; other programs, such as Alertmanager, have their own formats."""
+def _describe_user_message(payload: bytes) -> ProtocolMessage | None:
+    """Describe a message of serf; those of other programs cannot be told from random bytes."""
     with contextlib.suppress(GossipMessageError):
         match serf.parse_serf(payload):
             case serf.Join(node=node):
@@ -105,4 +105,4 @@ def _describe_user_message(payload: bytes) -> ProtocolMessage:
                 return _message("query", name=name, sender=sender)
             case serf.QueryResponse(sender=sender):
                 return _message("response", sender=sender)
-    return _message("user", length=len(payload))
+    return None

@@ -136,13 +136,12 @@ def test_data_that_would_grow_without_end_is_rejected() -> None:
         parse_packet(bomb)
 
 
-def test_a_stream_that_would_grow_without_end_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stream_that_would_grow_without_end_is_rejected() -> None:
     stream = compressed_stream(User(bytes(MAX_UNPACKED)))
     assert len(stream) < 1000
     assert StreamReader().receive_data(stream) == User(bytes(MAX_UNPACKED))
-    monkeypatch.setattr("podwire.agents.gossip.core.streams.MAX_STREAM", MAX_UNPACKED)
     with pytest.raises(GossipMessageError, match="more than 65507 bytes"):
-        StreamReader().receive_data(stream)
+        StreamReader(max_unpacked=MAX_UNPACKED).receive_data(stream)
 
 
 @pytest.mark.parametrize(
