@@ -124,6 +124,7 @@ nav:
       - api-server.md
       - system-pods.md
       - gossip-members.md
+      - protocol-messages.md
       - rack-reference.md
       - fault-reference.md
       - compare-reference.md
