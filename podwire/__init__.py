@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.model.change import Change
     from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
     from podwire.emulator.diagnosis.core.probes.matrix import Matrix
+    from podwire.emulator.host.control.routing_state import NodeEvent, Route, Session, Subnet
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
     from podwire.emulator.net.addr import Addr, Prefix
@@ -74,6 +75,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.history.recorder import History
     from podwire.emulator.testing.instances.instance import current_pod
     from podwire.emulator.testing.labels import sometimes
+    from podwire.emulator.testing.node import Node
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
@@ -89,6 +91,7 @@ if TYPE_CHECKING:
     )
     from podwire.emulator.testing.serving.sync_process import SyncProcess
     from podwire.emulator.testing.sync import Response, SyncCluster
+    from podwire.emulator.testing.sync_node import SyncNode
 
 __all__ = [
     "ActiveFault",
@@ -129,6 +132,8 @@ __all__ = [
     "Manifest",
     "Matrix",
     "Message",
+    "Node",
+    "NodeEvent",
     "NotSimulatedError",
     "Object",
     "Operation",
@@ -144,13 +149,17 @@ __all__ = [
     "Replica",
     "Response",
     "Role",
+    "Route",
     "Segment",
+    "Session",
     "Snapshot",
     "State",
     "StateChanged",
     "StreamHandler",
     "Subject",
+    "Subnet",
     "SyncCluster",
+    "SyncNode",
     "SyncProcess",
     "Target",
     "Timetable",
@@ -170,6 +179,7 @@ _SOURCES = {
     "emulator.diagnosis.core.model.change": "Change",
     "emulator.diagnosis.core.model.finding": "Depth Finding FindingKind Subject",
     "emulator.diagnosis.core.probes.matrix": "Matrix",
+    "emulator.host.control.routing_state": "NodeEvent Route Session Subnet",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
     "emulator.net.addr": "Addr Prefix",
@@ -193,6 +203,7 @@ _SOURCES = {
     "emulator.testing.history.recorder": "History",
     "emulator.testing.serving.host_replicas": "Replica",
     "emulator.testing.labels": "sometimes",
+    "emulator.testing.node": "Node",
     "emulator.testing.objects": "Manifest",
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",
@@ -202,6 +213,7 @@ _SOURCES = {
     "emulator.testing.serving.sync_process": "SyncProcess",
     "emulator.testing.search.record": "Chaos",
     "emulator.testing.sync": "Response SyncCluster",
+    "emulator.testing.sync_node": "SyncNode",
 }
 
 # Type checkers see only the imports above, so they report misspelled names.

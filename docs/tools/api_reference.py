@@ -41,6 +41,10 @@ RESULTS: Final = (
     observed.Completed,
     observed.Trace,
     observed.Hop,
+    podwire.Subnet,
+    podwire.Route,
+    podwire.Session,
+    podwire.NodeEvent,
     podwire.Matrix,
     podwire.Finding,
     podwire.Change,
@@ -74,6 +78,7 @@ RESULTS: Final = (
     podwire.Replica,
     podwire.History,
     podwire.Operation,
+    podwire.SyncNode,
     podwire.SyncProcess,
 )
 ERRORS: Final = (PodwireError, UsageError, ApiError, podwire.NotSimulatedError)
@@ -96,7 +101,7 @@ INTERNAL: Final = frozenset(
         *("Connection.numbers", "Connection.addresses"),
         *("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of"),
         *("Topology.latency", "LinkFault.affects", "ProcessFault.as_link_fault"),
-        *("ProcessFault.with_remedy", "Topology.graph"),
+        *("ProcessFault.with_remedy", "Topology.graph", "Node.__init__"),
     )
 ) | {
     f"{cls}.{name}"
@@ -227,6 +232,8 @@ def format_signature(function: Callable[..., Any], name: str) -> str:
             parts.append("*")
         stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name, "")
         default = "" if parameter.default is parameter.empty else f" = {parameter.default!r}"
+        if default and isinstance(parameter.default, type):
+            default = f" = {parameter.default.__name__}"
         # An address differs between runs, and a quote would end the string below.
         if " at 0x" in default or '"' in default:
             default = " = ..."
@@ -274,9 +281,9 @@ def _typed(name: str, member: property) -> str:
 
 
 def _class(cls: type) -> Iterator[str]:
-    yield md.fenced(
-        format_signature(inspect.getattr_static(cls, "__init__"), cls.__name__), "python"
-    )
+    if f"{cls.__name__}.__init__" not in INTERNAL:
+        constructor = inspect.getattr_static(cls, "__init__")
+        yield md.fenced(format_signature(constructor, cls.__name__), "python")
     yield _docstring(cls.__doc__)
     members = _members(cls)
     attributes = ATTRIBUTES.get(cls.__name__, {}) | {
@@ -297,7 +304,9 @@ def _cell(text: str | None) -> str:
 
 def _result(cls: type) -> Iterator[str]:
     """Describe a record: its fields, its docstring and its methods."""
-    (definition,) = ast.parse(inspect.getsource(cls)).body
+    # A named tuple that has other attributes inherits its fields.
+    record = next((base for base in cls.__mro__ if "_fields" in vars(base)), cls)
+    (definition,) = ast.parse(inspect.getsource(record)).body
     fields = [
         f"    {ast.unparse(node.target)}: {ast.unparse(node.annotation)}"
         for node in ast.iter_child_nodes(definition)

@@ -22,6 +22,8 @@ class NodeMethod(StrEnum):
     JOURNAL = auto()
     BLOCKING_CHANGES = auto()
     SESSIONS = auto()
+    ROUTING = auto()
+    ROUTING_EVENTS = auto()
     REVIEW_DNS = auto()
     DROPS = auto()
     TRAFFIC = auto()

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
+from podwire.emulator.testing.node import Node
 from podwire.emulator.testing.polling import poll
 
 if TYPE_CHECKING:
@@ -16,6 +17,13 @@ T = TypeVar("T")
 
 class ClusterState(ClusterLifecycle):
     """The state of nodes, and waits for any condition."""
+
+    def node(self, name: str) -> Node:
+        """Return the ``Node`` that reads the subnets, routes, sessions and events of a machine.
+
+        ``name`` is that of a node, router or client.  Raises ``UsageError`` if there is none.
+        """
+        return Node(self, name)
 
     @overload
     async def until(

@@ -21,6 +21,7 @@ from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import DEFAULT_CLIENT
 from podwire.emulator.testing.polling import poll_blocking
 from podwire.emulator.testing.serving.sync_process import SyncProcess
+from podwire.emulator.testing.sync_node import SyncNode
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
@@ -165,6 +166,10 @@ class SyncCluster(SyncMethods):
         finally:
             if self._thread.is_alive() and not self._has_exited:
                 self._do(_close(stream))
+
+    def node(self, name: str) -> SyncNode:
+        """Return the ``SyncNode`` for the machine ``name``.  See ``Cluster.node``."""
+        return SyncNode(self._cluster.node(name), self)
 
     def until(
         self,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from podwire.agents.node.control.failures.drop_log import DropLog
 from podwire.agents.node.control.probing.observe import Observer
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.control.walk.service import Walks
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_changes import NodeChange, NodeJournal
     from podwire.emulator.host.control.node_messages import NodeStatus, TcpEnds
@@ -88,6 +89,8 @@ class Handlers:
                 NodeMethod.JOURNAL: self._read_journal,
                 NodeMethod.BLOCKING_CHANGES: self._blocking_changes,
                 NodeMethod.SESSIONS: self._sessions,
+                NodeMethod.ROUTING: self._routing,
+                NodeMethod.ROUTING_EVENTS: self._routing_events,
                 NodeMethod.WALK: self._walk,
                 NodeMethod.WALK_ADDRESSES: self._walk_addresses,
                 NodeMethod.WALK_VIEWS: self._walk_views,
@@ -335,19 +338,38 @@ class Handlers:
 
         now = call.param("now", float) or self._env.clock.time()
         report = ProtocolReport(self._config.name, now, set(call.param("ignored", list)))
-        pods, (daemon, *_) = self._services.pods, self._config.pod_network.units
         with report.cleanup:
-            if (router := self._services.router) is not None:
-                from podwire.agents.bird.protocol import BgpWatcher
+            if self._watch_protocol(report):
+                is_router = self._services.router is not None
+                daemon, *_ = self._services.units if is_router else self._config.pod_network.units
+                async for each in report.batches(daemon, self._services.units[daemon].gate):
+                    yield each
 
-                BgpWatcher(report, router.lowest_version)
-                (daemon,) = self._services.units
-            elif pods is not None:
-                pods.watch_protocol(report)
-            else:
-                return
-            async for each in report.batches(daemon, self._services.units[daemon].gate):
-                yield each
+    def _watch_protocol(self, report: ProtocolReport) -> bool:
+        """Connect a report to the routing daemon; return False if the machine has none."""
+        router, pods = self._services.router, self._services.pods
+        if router is not None:
+            from podwire.agents.bird.protocol import BgpWatcher
+
+            BgpWatcher(report, router.lowest_version)
+        elif pods is not None:
+            pods.watch_protocol(report)
+        return router is not None or pods is not None
+
+    async def _routing(self, call: Call) -> dict[str, Any]:
+        from podwire.agents.node.control.state.routing import routing_state
+
+        return routing_state(self._kernel.root, self._services).to_wire()
+
+    async def _routing_events(self, call: Call) -> AsyncGenerator[list[Any], None]:
+        from podwire.agents.node.control.live.recording import Recording
+
+        recording = Recording(self._kernel, self._services, self._env.clock.time)
+        with recording.cleanup:
+            self._watch_protocol(recording)
+            async with contextlib.aclosing(recording.until_fed(call.feed)) as batches:
+                async for each in batches:
+                    yield each
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.commands import how_to_restart
@@ -12,7 +13,7 @@ from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.addr import IP_MAX, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Generator, Sequence
 
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_changes import (
@@ -60,20 +61,27 @@ class OutdatedNodeError(UsageError):
     """A node runs a release that lacks a method."""
 
 
+@contextlib.contextmanager
+def _needing_recent_node() -> Generator[None]:
+    """Turn the error for an unknown method into OutdatedNodeError."""
+    try:
+        yield
+    except UsageError as error:
+        if UNKNOWN_METHOD not in str(error):
+            raise
+        raise OutdatedNodeError(
+            f"an earlier release of Podwire started this cluster; {how_to_restart()} to use "
+            "this command"
+        ) from None
+
+
 class NodeClient(TypedClient):
     """A connection to a node, with one method for each ``NodeMethod``."""
 
     async def _call_recent(self, method: NodeMethod, **params: Any) -> Any:
         """Call a method that earlier releases lack; their nodes cause OutdatedNodeError."""
-        try:
+        with _needing_recent_node():
             return await self._call(method, **params)
-        except UsageError as error:
-            if UNKNOWN_METHOD not in str(error):
-                raise
-            raise OutdatedNodeError(
-                f"an earlier release of Podwire started this cluster; {how_to_restart()} to use "
-                "this command"
-            ) from None
 
     async def status(self) -> NodeStatus:
         """Return the node's status."""
@@ -179,6 +187,18 @@ class NodeClient(TypedClient):
     async def sessions(self) -> list[Session]:
         """Return only the ``sessions`` of ``inspect``."""
         return cast("list[Session]", await self._call(NodeMethod.SESSIONS))
+
+    async def routing(self) -> dict[str, Any]:
+        """Return the node's subnets, routes and sessions, for ``RoutingState.from_wire``."""
+        return cast("dict[str, Any]", await self._call_recent(NodeMethod.ROUTING))
+
+    async def routing_events(self, stop: AsyncIterator[object]) -> AsyncGenerator[list[Any], None]:
+        """Yield an empty batch, then the fields of each ``NodeEvent`` until ``stop`` yields."""
+        batches = self._stream(NodeMethod.ROUTING_EVENTS, feed=stop)
+        with _needing_recent_node():
+            async with contextlib.aclosing(batches):
+                async for batch in batches:
+                    yield batch
 
     def traffic(self, interval_s: float) -> AsyncGenerator[list[Conversation], None]:
         """Count the node's traffic until the generator is closed; idle intervals yield nothing."""

@@ -1,0 +1,103 @@
+"""Reads a node's subnets, routes and sessions for ``podwire.Node``, from the map's sources."""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.state.daemon_state import all_wants, sessions_of, subnets_of
+from podwire.emulator.host.control.routing_state import Route, RoutingState, Session, Subnet
+from podwire.emulator.net.addr import format_ip, is_link_local
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.agents.node.services import Services
+    from podwire.emulator.host.control import node_state
+    from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.net.stack.netns import NetNs
+
+# The connections to the servers, which are no part of routing.
+_SERVER_PROTOCOLS: Final = ("API", "etcd")
+
+
+def routing_state(ns: NetNs, services: Services) -> RoutingState:
+    """Return the state of the machine whose root namespace is ``ns``, without changing it."""
+    wants = all_wants(services)
+    detours = {} if services.pods is None else services.pods.detours()
+    sessions = (
+        _session(each, detours)
+        for each in sessions_of(services, wants)
+        if each["protocol"] not in _SERVER_PROTOCOLS
+    )
+    return RoutingState(
+        tuple(_subnets(ns, services, wants)),
+        tuple(_routes(ns, services, wants, detours)),
+        tuple(sorted(sessions, key=lambda each: (len(each.peer), each.peer))),
+    )
+
+
+def _subnets(ns: NetNs, services: Services, wants: Sequence[Wants]) -> Iterator[Subnet]:
+    # The node's own lease is the first.  It also runs out while its daemon is stopped.
+    leases = (each for one in wants for each in one.sessions if each["protocol"] == "lease")
+    expires_in = next(map(_expires_in, leases), None)
+    if expires_in != 0:
+        for subnet in subnets_of(ns, services):
+            yield from (Subnet(prefix, expires_in) for prefix in _prefixes(subnet))
+
+
+def _prefixes(subnet: str) -> list[str]:
+    """Split a range ``first-last``, as Weave has them, into prefixes."""
+    try:
+        first, last = map(ipaddress.IPv4Address, subnet.split("-"))
+    except ValueError:
+        return [subnet]
+    return [str(each) for each in ipaddress.summarize_address_range(first, last)]
+
+
+def _routes(
+    ns: NetNs, services: Services, wants: Sequence[Wants], detours: Mapping[str, str]
+) -> Iterator[Route]:
+    name_of = services.links.name_of
+    # A gateway can be the address of a tunnel device, whose node only the daemon knows.
+    peers = {(each.route.dst, each.route.gateway): each.peer for w in wants for each in w.routes}
+    for version in services.config.families:
+        for route in ns.routes("main", version):
+            if version == 6 and is_link_local(route.dst.network):
+                continue
+            for path in [each for _, each in route.paths] or [route]:
+                via = gateway = None
+                if path.gateway is not None:
+                    gateway = format_ip(path.gateway)
+                    peer = name_of(peers.get((route.dst, path.gateway), 0))
+                    via = name_of(path.gateway) or detours.get(peer, peer) or None
+                yield Route(
+                    prefix=str(route.dst),
+                    via=via,
+                    gateway=gateway,
+                    device=path.dev or None,
+                    protocol=route.protocol,
+                    type=str(route.type),
+                    metric=route.metric,
+                )
+
+
+def _session(session: node_state.Session, detours: Mapping[str, str]) -> Session:
+    peer = session.get("agent") or session["peer"] or session["address"]
+    return Session(
+        protocol=session["protocol"],
+        peer=peer,
+        address=session["address"],
+        state=session["state"],
+        up=session["up"],
+        via=detours.get(peer),
+        error=session["error"] or None,
+        local_as=session.get("local_as"),
+        peer_as=session.get("peer_as"),
+        timer=session["timer"] or None,
+        expires_in=_expires_in(session),
+    )
+
+
+def _expires_in(session: node_state.Session) -> float | None:
+    return session["expires_in_s"] if session["timer"] else None
