@@ -76,6 +76,7 @@ class CalicoNetworkSettings(Network):
 
     default_pod_cidr: ClassVar[str] = "192.168.0.0/16"
     families: ClassVar[tuple[int, ...]] = (4, 6)
+    expiry_field: ClassVar[str] = "holdTime"
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range of the first IPPool of each IP family.",
         "blockSize": "The prefix length of the nodes' IPv4 address blocks. IPv6 blocks are /122.",

@@ -88,6 +88,7 @@ class FlannelNetworkSettings(Network):
 
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
     families: ClassVar[tuple[int, ...]] = (4, 6)
+    expiry_field: ClassVar[str] = "leaseDuration"
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": (
             "The range from which each node leases a subnet, /28 or larger. The IPv6 default is "

@@ -94,6 +94,8 @@ class Network:
     intended_drops: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
+    # For ``podwire demo --expiry``: the field with the time after which a silent node's routes end.
+    expiry_field: ClassVar[str] = ""
     # For ``podwire compare``: the logged event with which a daemon declares another node failed.
     # flannel detects no failures, and BGP closes a session without a conclusion about the node.
     failure_event: ClassVar[str] = ""

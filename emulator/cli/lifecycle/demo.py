@@ -68,6 +68,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="with --tmux: leave the session in the background, and print how to attach to it",
     )
+    parser.add_argument(
+        "--expiry",
+        metavar="DURATION",
+        help="with --tmux: flannel's lease or Calico's BGP hold time, such as 10s, after which a "
+        "silent node's routes are deleted (default: 24h and 240s, as in real clusters)",
+    )
     add_show_option(parser, "with --tmux: let the nodes ")
 
 
@@ -78,6 +84,8 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError("--nodes and --detach apply only with --tmux")
     if not args.tmux and args.show is not None:
         raise UsageError("--show applies only with --tmux")
+    if not args.tmux and args.expiry is not None:
+        raise UsageError("--expiry applies only with --tmux")
     if args.tmux and args.racks is not None:
         raise UsageError("--racks does not apply to --tmux")
     if args.racks not in (None, 2, 3, 4):
@@ -93,7 +101,9 @@ def run(args: argparse.Namespace) -> int:
 
         nodes = 3 if args.nodes is None else args.nodes
         shows = shown_details(args.show, os.environ)
-        return run_session(args.name, args.network, nodes, shows, detach=args.detach)
+        return run_session(
+            args.name, args.network, nodes, shows, expiry=args.expiry, detach=args.detach
+        )
     with tempfile.TemporaryDirectory(prefix="podwire-demo-") as scratch:
         network = networks.find(args.network)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)

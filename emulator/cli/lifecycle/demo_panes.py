@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import shlex
 import shutil
@@ -22,6 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from podwire.agents import networks
 from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -125,16 +127,16 @@ class Tmux:
 
 
 def run_session(
-    name: str, network: str, nodes: int, shows: Collection[str], *, detach: bool
+    name: str, network: str, nodes: int, shows: Collection[str], *, expiry: str | None, detach: bool
 ) -> int:
     """Start the session of a cluster that does not exist yet; raises UsageError or PodwireError."""
     if not 1 <= nodes <= MAX_NODES:
         raise UsageError(f"--nodes must be between 1 and {MAX_NODES} with --tmux, got {nodes}")
+    text = _cluster_file(network, nodes, expiry)
     if shutil.which("tmux") is None:
         raise UsageError("--tmux needs tmux 3.0 or later; install it, as with 'apt install tmux'")
     if not (detach or (os.isatty(0) and os.isatty(1))):
         raise UsageError("--tmux needs a terminal; add --detach to start the session without one")
-    text = f"nodes: {nodes}\n"
     spec = load_spec(text, name=name, network=network)
     plan = make_plan(spec, cluster_directory(name), preferred_range(name))
     scratch = _make_scratch()
@@ -147,7 +149,8 @@ def run_session(
         cleaner = _start_cleaner(plan, scratch)
         panes = _add_components(tmux, plan, scratch, logs, size)
         status = _wait_until_up(plan, scratch, tmux, [*panes.values()])
-        _add_shell(tmux, status, size)
+        is_slow = bool(spec.network.expiry_field) and expiry is None
+        _add_shell(tmux, status, size, _suggestions(status, expires_slowly=is_slow))
     except BaseException:
         tmux.run("kill-server", check=False)
         if cleaner is None:
@@ -172,6 +175,21 @@ def run_session(
     else:
         print(f"cluster {name!r} is down")
     return 0
+
+
+def _cluster_file(network: str, nodes: int, expiry: str | None) -> str:
+    """Return the text of the components' cluster file; raises UsageError for ``expiry``."""
+    if expiry is None:
+        return f"nodes: {nodes}\n"
+    field = networks.find(network).expiry_field
+    if not field:
+        raise UsageError(f"--expiry does not apply to {network}, which has no lease or hold time")
+    text = json.dumps({"nodes": nodes, "network": {"type": network, field: expiry}})
+    try:
+        load_spec(text)
+    except UsageError as error:
+        raise UsageError(f"--expiry: {error}") from None
+    return text
 
 
 def _make_scratch() -> Path:
@@ -258,7 +276,7 @@ def _wait_until_up(plan: ClusterPlan, scratch: Path, tmux: Tmux, panes: list[str
     )
 
 
-def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size) -> None:
+def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size, greeting: str) -> None:
     variables = client_environment(status, os.environ)
     # Where this installation has the command ``podwire``.
     variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
@@ -267,7 +285,7 @@ def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size) -> Non
     # A login shell, tmux's default, would reset PATH.
     tmux.run("set-option", "-g", "default-command", 'exec "${SHELL:-/bin/sh}"')
     assignments = [f"{name}={value}" for name, value in variables.items()]
-    shell = ("/bin/sh", "-c", _SHELL, "sh", _suggestions(status), tmux.command[0], tmux.command[2])
+    shell = ("/bin/sh", "-c", _SHELL, "sh", greeting, tmux.command[0], tmux.command[2])
     tmux.run("set-option", "-g", "mouse", "on")
     tmux.run("set-option", "-g", "pane-border-status", "top")
     tmux.run("set-option", "-g", "pane-border-format", " #{@title} ")
@@ -275,18 +293,22 @@ def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size) -> Non
     tmux.add_pane(how, "shell", 'exec env "$@"', *assignments, *shell)
 
 
-def _suggestions(status: ClusterStatus) -> str:
+def _suggestions(status: ClusterStatus, *, expires_slowly: bool) -> str:
     option = f"--name {status['name']}"
     kubectl = "kubectl" if find_kubectl() else f"podwire kubectl {option}"
     first, last = status["nodes"][0]["name"], status["nodes"][-1]["name"]
+    # Only a packet to another node shows the pod network.
+    placement = shlex.quote(json.dumps({"spec": {"nodeName": last}}))
     commands = (
-        f"{kubectl} create deployment web --image=nginx --replicas=3",
-        f"{kubectl} expose deployment web --port=80",
+        f"{kubectl} run web --image=nginx --overrides={placement}",
+        f"{kubectl} expose pod web --port=80",
         f"podwire trace {option} {first} web:80",
         f"podwire poweroff {option} {last}",
         f"podwire heal {option}",
     )
     keys = "Ctrl-b z zooms a pane. Ctrl-b n switches to the complete logs and back."
+    if expires_slowly:
+        keys += "\nTo see a silent node's routes expire soon, start the demo with --expiry 10s."
     return "\n  ".join((f"{keys}\nTry these commands; 'exit' removes the cluster.", *commands))
 
 

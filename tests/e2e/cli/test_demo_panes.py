@@ -32,6 +32,7 @@ def check_the_pane_of_a_node(podwire: Podwire, tmux: list[str]) -> None:
         return podwire.run([*tmux, "capture-pane", "-p", "-S", "-", "-t", pane]).out
 
     wait_for("a route in one row", lambda: re.search(r"^route added: .* onlink$", text(node), re.M))
+    assert "hold time 90 s" in text(node)
     assert "probe: sends KEEPALIVE to node-1" in text(node)
     wait_for("the complete log", lambda: " I node-0.kubelet: ready" in text(logs))
     assert "kubelet: ready" not in text(node)
@@ -51,6 +52,7 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
     podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
     podwire.env["PODWIRE_CLUSTER"] = "outer"
     options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico", "--show", "probes")
+    options += ("--expiry", "90s")
     out = podwire.run(["podwire", "demo", "--name", podwire.name, *options]).out
     tmux = shlex.split(out.splitlines()[-1])[1:-1]
     try:
@@ -63,9 +65,10 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         screen = [*tmux, "capture-pane", "-p", "-J"]
         wait_for("the shell has the kubeconfig", lambda: "found-2" in podwire.run(screen).out)
         assert f"podwire poweroff --name {podwire.name} node-1" in podwire.run(screen).out
-        [suggested] = re.findall(r"^ +(.* create deployment .*)", podwire.run(screen).out, re.M)
+        [suggested] = re.findall(r"^ +(.* run web .*)", podwire.run(screen).out, re.M)
         podwire.run([*tmux, "send-keys", suggested, "Enter"])
         wait_for("the suggested command works", lambda: "web created" in podwire.run(screen).out)
+        assert "node-1" in podwire.podwire("kubectl", "get", "pod", "web", "-o", "wide").out
         podwire.run([*tmux, "send-keys", 'echo "in $PODWIRE_CLUSTER"', "Enter"])
         wait_for("the shell's selection", lambda: f"in {podwire.name}" in podwire.run(screen).out)
         podwire.run([*tmux, "new-window"])
@@ -88,6 +91,9 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         (["--tmux", "--keep"], "--keep does not apply"),
         (["--show", "packets"], "--show applies only with --tmux"),
         (["--tmux", "--show", "packet"], "unknown value 'packet'"),
+        (["--expiry", "9s"], "--expiry applies only with --tmux"),
+        (["--tmux", "--expiry", "1s"], "--expiry: network.leaseDuration: '1s' is not"),
+        (["--tmux", "--expiry", "9s", "--network", "gossip"], "does not apply to gossip"),
         (["--detach"], "apply only with --tmux"),
     ],
 )
