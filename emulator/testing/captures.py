@@ -6,23 +6,30 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
+from podwire.agents import networks
+from podwire.agents.message_parsers import cluster_parsers
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.net.wire import pcapng
+from podwire.emulator.net.wire.dissection.dissector import Dissector
 from podwire.emulator.net.wire.ethernet import HEADER_LEN, IP_ETHERTYPES, ethertype
-from podwire.emulator.testing.observed import CapturedPacket
+from podwire.emulator.testing.captured_packet import CapturedPacket, captured
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Iterator
 
     from podwire.emulator.host.control.node import NodeClient
 
 
 @contextlib.asynccontextmanager
 async def capture(
-    client: NodeClient, address: str, device: str
+    client: NodeClient, address: str, device: str, network: str = ""
 ) -> AsyncGenerator[list[CapturedPacket]]:
-    """Collect the IP packets at a device of the namespace that has ``address``."""
+    """Collect the IP packets at a device of the namespace that has ``address``.
+
+    ``network`` names the pod network, whose messages are decoded; "" if it is unknown.
+    """
+    reader = _Reader(Dissector(cluster_parsers(networks.find(network) if network else None)))
     packets: list[CapturedPacket] = []
     listening, ended = asyncio.Event(), asyncio.Event()
     spaces = await client.netns()
@@ -40,7 +47,7 @@ async def capture(
         async with contextlib.aclosing(stream):
             async for item in stream:
                 listening.set()
-                packets.extend(_packets(item["data"]))
+                packets.extend(reader.packets(item["data"]))
 
     with single_error():  # mostly one of the test
         async with asyncio.TaskGroup() as group:
@@ -53,14 +60,21 @@ async def capture(
                 ended.set()
 
 
-def _packets(data: bytes) -> list[CapturedPacket]:
-    """The IP packets in a part of a pcapng file."""
-    found = []
-    for block in pcapng.parse_blocks(data):
-        if block.type != pcapng.ENHANCED_PACKET:
-            continue
-        frame = pcapng.parse_packet(block.body)
-        if ethertype(frame.data) in IP_ETHERTYPES:
-            packet = frame.data[HEADER_LEN:]
-            found.append(CapturedPacket(frame.timestamp_ns / 1e9, packet, frame.outbound))
-    return found
+class _Reader:
+    """Reads the pcapng file of one interface, which arrives in parts."""
+
+    def __init__(self, dissector: Dissector) -> None:
+        self._dissector = dissector
+        self._has_ethernet = True
+
+    def packets(self, data: bytes) -> Iterator[CapturedPacket]:
+        """Yield the IP packets of the next part."""
+        for block in pcapng.parse_blocks(data):
+            if block.type == pcapng.INTERFACE_DESCRIPTION:
+                self._has_ethernet = pcapng.parse_linktype(block.body) == pcapng.LINKTYPE_ETHERNET
+            elif block.type == pcapng.ENHANCED_PACKET:
+                frame = pcapng.parse_packet(block.body)
+                if self._has_ethernet and ethertype(frame.data) not in IP_ETHERTYPES:
+                    continue
+                packet = frame.data[HEADER_LEN:] if self._has_ethernet else frame.data
+                yield captured(frame.timestamp_ns / 1e9, packet, frame.outbound, self._dissector)

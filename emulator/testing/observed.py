@@ -1,4 +1,4 @@
-"""The result types of ``podwire.Cluster``: traces, captured packets and finished commands."""
+"""The result types of ``podwire.Cluster``: traces and finished commands."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.emulator.base import features
 from podwire.emulator.base.truth_tests import warn_of_truth_test
 from podwire.emulator.cluster.client.trace_text import heading
-from podwire.emulator.net.wire.describe import describe_packet
+
+# Releases documented the class in this module.
+from podwire.emulator.testing.captured_packet import CapturedPacket as CapturedPacket
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -111,20 +113,3 @@ class Trace:
             traced.kind,
             traced.replaced_kinds,
         )
-
-
-class CapturedPacket(NamedTuple):
-    """One packet of ``Cluster.capture``; ``str()`` formats it like tcpdump.
-
-    ``at`` is the capture time in Unix seconds, and ``data`` the IP packet without the Ethernet
-    header.  ``outbound`` is True if the interface sent the packet, and False if it received it.
-    """
-
-    # Unix seconds.
-    at: float
-    # The IP packet, without the Ethernet header.
-    data: bytes
-    outbound: bool
-
-    def __str__(self) -> str:
-        return describe_packet(self.data)

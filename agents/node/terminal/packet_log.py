@@ -10,19 +10,19 @@ import functools
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.terminal.core.flows import FlowTable, is_routing_traffic
+from podwire.agents.node.terminal.core.headers import packets_in
 from podwire.agents.node.terminal.limited_log import LimitedLog
 from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.udp.tapped_socket import TappedSocket
 from podwire.emulator.net.udp.underlay import UnderlayDriver
-from podwire.emulator.net.wire.dissection import dissect
 
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.terminal.core.headers import Header, Headers
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address
     from podwire.emulator.net.udp.tapped_socket import Datagram
-    from podwire.emulator.net.wire.dissection import Header, Headers
 
 
 class PacketLog:
@@ -44,7 +44,7 @@ class PacketLog:
 
     def _observe(self, datagram: Datagram) -> None:
         remote = datagram.destination if datagram.is_sent else datagram.source
-        for headers in dissect(datagram.payload):
+        for headers in packets_in(datagram.payload):
             if is_routing_traffic(headers, self._node_networks):
                 continue
             is_first = self._flows.begins_flow(headers[0], remote[0], self._clock.monotonic())

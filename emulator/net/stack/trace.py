@@ -10,7 +10,7 @@ from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.trace_headers import header_of, is_error, layers
 from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipv4, sleeve, tcp, udp, vxlan
-from podwire.emulator.net.wire.describe import describe_packet
+from podwire.emulator.net.wire.dissection.lines import describe_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.family import Family

@@ -8,7 +8,7 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.wire import ethernet, icmpv4, icmpv6, ip, ipv4, tcp, udp, vxlan
-from podwire.emulator.net.wire.describe import flag_letters
+from podwire.emulator.net.wire.dissection.headers import flag_letters
 
 if TYPE_CHECKING:
     from podwire.emulator.net.steps import Header

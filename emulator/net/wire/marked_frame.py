@@ -18,9 +18,10 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV6, IP
 
 MARK: Final = b"\x07PWF"
 _HEADER: Final = struct.Struct("!4sI")
+HEADER_LEN: Final = _HEADER.size
 _CRC_LEN: Final = 4
 # The bytes of a datagram that do not count against an MTU.
-OVERHEAD: Final = _HEADER.size + ethernet.HEADER_LEN + _CRC_LEN
+OVERHEAD: Final = HEADER_LEN + ethernet.HEADER_LEN + _CRC_LEN
 # Where the target of a neighbor solicitation or advertisement is in its packet.
 _NDP_TARGET: Final = slice(ipv6.HEADER_LEN + 8, ipv6.HEADER_LEN + 24)
 
@@ -36,7 +37,7 @@ def parse(data: bytes) -> tuple[int, Frame]:
     body = data[:-_CRC_LEN]
     if len(data) < OVERHEAD or zlib.crc32(body).to_bytes(_CRC_LEN, "big") != data[-_CRC_LEN:]:
         raise WireError(f"bad frame check sequence in a datagram of {len(data)} bytes")
-    return _HEADER.unpack_from(data)[1], Frame.parse(body[_HEADER.size :])
+    return _HEADER.unpack_from(data)[1], Frame.parse(body[HEADER_LEN:])
 
 
 def ndp_target(packet: bytes) -> tuple[int, bool]:

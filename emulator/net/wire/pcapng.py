@@ -90,6 +90,11 @@ def parse_blocks(data: bytes) -> list[Block]:
     return blocks
 
 
+def parse_linktype(body: bytes) -> int:
+    """Return the link type in the body of an interface description block."""
+    return int.from_bytes(body[:2], "little")
+
+
 class CapturedPacket(NamedTuple):
     """A packet read back: interface number, nanoseconds since the epoch, bytes, direction."""
 

@@ -10,6 +10,7 @@ HEADER_LEN: Final = 8
 PORT_IANA: Final = 4789
 # Linux's default and flannel's, older than the assignment.
 PORT_LINUX: Final = 8472
+PORTS: Final = (PORT_LINUX, PORT_IANA)
 FLAG_VNI: Final = 0x08
 
 

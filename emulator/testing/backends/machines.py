@@ -259,7 +259,11 @@ class Machines(ABC):
         else:
             pod = await self.reachable_pod(api, namespace, where)
             node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
-        async with self.connect(node) as client, capture(client, address, interface) as packets:
+        network = self.initial_status["network"]
+        async with (
+            self.connect(node) as client,
+            capture(client, address, interface, network) as packets,
+        ):
             yield packets
 
     async def trace(

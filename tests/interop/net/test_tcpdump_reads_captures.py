@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import V6, parse_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import pcapng
-from podwire.emulator.net.wire.describe import describe_frame
+from podwire.emulator.net.wire.dissection.lines import describe_frame
 from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
 from podwire.emulator.userland.shell.commands.net.packet_text import LinePrinter
 from tests.support.net.ipv6_samples import rare_frames

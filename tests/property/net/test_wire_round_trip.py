@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.wire import icmpv4, ipip, ipv4, pcapng, tcp, udp, vxlan
 from podwire.emulator.net.wire.arp import Arp
-from podwire.emulator.net.wire.describe import describe_frame, describe_packet
+from podwire.emulator.net.wire.dissection.lines import describe_frame, describe_packet
 from podwire.emulator.net.wire.ethernet import Frame
 
 u8, u16, u32 = st.integers(0, 0xFF), st.integers(0, 0xFFFF), st.integers(0, 0xFFFFFFFF)

@@ -9,8 +9,7 @@ from podwire.agents.node.control.firewall.dry_run import FORWARDED, INCOMING, OU
 from podwire.emulator.net.addr import ip_version
 from podwire.emulator.net.rule_text import REPLIES
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
-from podwire.emulator.net.wire import sleeve
-from podwire.emulator.net.wire.describe import VXLAN_PORTS
+from podwire.emulator.net.wire import sleeve, vxlan
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +29,7 @@ _ANY_PORT: Final = 47811
 _NAMES: Final = {TCP: "tcp", UDP: "udp", IPIP: "ipip"}
 _TRANSIT: Final = (
     ("forwarded packets", TCP, 0),
-    *(("VXLAN", UDP, port) for port in sorted(VXLAN_PORTS)),
+    *(("VXLAN", UDP, port) for port in sorted(vxlan.PORTS)),
     ("IP in IP", IPIP, 0),
     ("the sleeve tunnel", UDP, sleeve.PORT),
 )

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.terminal.core.headers import ENCRYPTED_SLEEVE
 from podwire.emulator.net.wire import sleeve
-from podwire.emulator.net.wire.dissection import ENCRYPTED_SLEEVE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.agents.node.terminal.core.headers import Header, Headers
     from podwire.emulator.net.addr import Prefix
-    from podwire.emulator.net.wire.dissection import Header, Headers
 
 # About 2 MB.  The flow that has been silent for the longest time makes room for a new one.
 MAX_FLOWS: Final = 4096

@@ -9,12 +9,12 @@ import pytest
 
 import podwire
 from podwire.agents.node.terminal.core import flows
+from podwire.agents.node.terminal.core.headers import ENCRYPTED_SLEEVE, Header
 from podwire.agents.node.terminal.core.lasting_facts import LastingFacts
 from podwire.agents.node.terminal.limited_log import MAX_LINE_CHARS, MAX_LINES, PERIOD_S
 from podwire.agents.node.terminal.protocol_log import ProtocolLog
 from podwire.agents.pod_network.protocol import Fact
 from podwire.emulator.net.addr import Prefix, parse_ip
-from podwire.emulator.net.wire.dissection import ENCRYPTED_SLEEVE, Header
 
 NODE, OTHER_NODE, POD = map(parse_ip, ("172.17.4.1", "172.17.4.2", "10.0.1.2"))
 TUNNEL = Header(NODE, OTHER_NODE, 4, "IP in IP")

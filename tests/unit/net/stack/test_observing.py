@@ -6,7 +6,7 @@ from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire import pcapng
-from podwire.emulator.net.wire.describe import describe_frame
+from podwire.emulator.net.wire.dissection.lines import describe_frame
 from tests.support.net.joined_kernels import Segment
 
 

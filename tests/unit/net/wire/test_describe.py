@@ -5,7 +5,7 @@ from __future__ import annotations
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
 from podwire.emulator.net.wire.arp import Arp
-from podwire.emulator.net.wire.describe import describe_frame, describe_packet
+from podwire.emulator.net.wire.dissection.lines import describe_frame, describe_packet
 from podwire.emulator.net.wire.ethernet import Frame
 
 A, B = parse_ip("10.2.1.2"), parse_ip("10.2.2.3")

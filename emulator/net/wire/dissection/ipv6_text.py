@@ -5,12 +5,14 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import format_ip, format_mac, unpack_ip
 from podwire.emulator.net.wire import icmpv6, ip, ipv6
 from podwire.emulator.net.wire.ipv4 import TCP, UDP
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.wire.dissection.layer import Layer
 
 _NEXT_HEADERS: Final = {
     ipv6.HOP_BY_HOP: "Options", 4: "IPIP", TCP: "TCP", UDP: "UDP", 41: "IPv6",
@@ -34,19 +36,19 @@ _MAC_OPTIONS: Final = {1: "source link-address", 2: "destination link-address"}
 _HEX_ROW: Final = 16
 
 
-def header_text(data: bytes) -> str:
+def header_text(packet: Layer) -> str:
     """Describe the fixed header, as ``-v`` does."""
-    label = int.from_bytes(data[:4], "big") & 0xFFFFF
-    text = f"class {ipv6.tos_of(data):#04x}, " if ipv6.tos_of(data) else ""
-    text += f"flowlabel {label:#07x}, " if label else ""
-    name, length = _NEXT_HEADERS.get(data[6], "unknown"), ipv6.total_length(data) - ipv6.HEADER_LEN
-    return f"({text}hlim {data[7]}, next-header {name} ({data[6]}) payload length: {length})"
+    fields, following = packet.fields, ipv6.first_next_header(packet.data)
+    text = f"class {fields['tos']:#04x}, " if fields["tos"] else ""
+    text += f"flowlabel {fields['flow_label']:#07x}, " if fields["flow_label"] else ""
+    text += f"hlim {fields['ttl']}, next-header {_NEXT_HEADERS.get(following, 'unknown')}"
+    return f"({text} ({following}) payload length: {fields['length'] - ipv6.HEADER_LEN})"
 
 
-def extension_words(data: bytes, verbose: int) -> list[str]:
+def extension_words(packet: Layer, verbose: int) -> list[str]:
     """Describe each extension header of a packet."""
-    words = []
-    at, kind, end = ipv6.HEADER_LEN, data[6], ip.header_length(data)
+    words, data = [], packet.data
+    at, kind, end = ipv6.HEADER_LEN, ipv6.first_next_header(data), packet.header_length
     while at < end:
         size = ipv6.FRAGMENT_HEADER_LEN if kind == ipv6.FRAGMENT else (data[at + 1] + 1) * 8
         if kind == ipv6.FRAGMENT:
@@ -73,12 +75,10 @@ def _option_words(data: bytes) -> list[str]:
     return words
 
 
-def icmp_text(data: bytes, verbose: int) -> str:
-    """Describe an ICMPv6 message; raises WireError if its header is truncated."""
-    if len(data) < icmpv6.HEADER_LEN:
-        raise WireError(f"truncated ICMPv6 header: {len(data)} bytes of {icmpv6.HEADER_LEN}")
-    kind, code, rest = data[0], data[1], int.from_bytes(data[4:8], "big")
-    quoted = data[icmpv6.HEADER_LEN :]
+def icmp_text(icmp: Layer, verbose: int) -> str:
+    """Describe an ICMPv6 message."""
+    data, fields = icmp.data, icmp.fields
+    kind, code = fields["type"], fields["code"]
     length = f", length {len(data)}"
     tail = "" if verbose else length
     if kind in _DISCOVERY:
@@ -91,38 +91,38 @@ def icmp_text(data: bytes, verbose: int) -> str:
         return f"ICMP6, {name}{length}{text}{_discovery_options(data[start:], verbose)}"
     match kind:
         case icmpv6.ECHO_REQUEST | icmpv6.ECHO_REPLY:
-            word = "request" if kind == icmpv6.ECHO_REQUEST else "reply"
-            text = f"echo {word}, id {rest >> 16}, seq {rest & 0xFFFF}"
+            text = f"{icmp.summary}, id {fields['id']}, seq {fields['seq']}"
         case icmpv6.UNREACHABLE:
-            return f"ICMP6, destination unreachable, {_unreachable(data, verbose, tail)}"
+            return f"ICMP6, destination unreachable, {_unreachable(icmp, verbose, tail)}"
         case icmpv6.PACKET_TOO_BIG:
-            text = f"packet too big, mtu {rest}"
-        case icmpv6.TIME_EXCEEDED if code == icmpv6.HOP_LIMIT and ipv6.has_header(quoted):
-            text = f"time exceeded in-transit for {format_ip(ipv6.destination(quoted))}"
+            text = f"packet too big, mtu {fields['mtu']}"
+        case icmpv6.TIME_EXCEEDED if code == icmpv6.HOP_LIMIT and (quoted := icmp.child("IPv6")):
+            text = f"time exceeded in-transit for {quoted.fields['dst']}"
         case icmpv6.TIME_EXCEEDED:
             why = " (reassembly)" if code == icmpv6.REASSEMBLY else f", unknown code ({code})"
             text = f"time exceeded in-transit{why}"
+        case icmpv6.PARAMETER_PROBLEM if code < len(_PROBLEMS):
+            text = f"parameter problem, {_PROBLEMS[code]} - octet {fields['pointer']}"
         case icmpv6.PARAMETER_PROBLEM:
-            why = f"{_PROBLEMS[code]} - octet {rest}" if code < len(_PROBLEMS) else f"code-#{code}"
-            text = f"parameter problem, {why}"
+            text = f"parameter problem, code-#{code}"
         case _:
             return f"ICMP6, unknown icmp6 type ({kind}){length}{'' if verbose > 1 else _dump(data)}"
     return f"ICMP6, {text}{tail}"
 
 
-def _unreachable(data: bytes, verbose: int, tail: str) -> str:
-    code, quoted = data[1], data[icmpv6.HEADER_LEN :]
+def _unreachable(icmp: Layer, verbose: int, tail: str) -> str:
+    code, quoted = icmp.fields["code"], icmp.child("IPv6")
     if code > icmpv6.PORT:
-        return f"unknown unreach code ({code}){tail if verbose > 1 else _dump(data)}"
+        return f"unknown unreach code ({code}){tail if verbose > 1 else _dump(icmp.data)}"
     name = _UNREACHABLE.get(code, "unreachable port")
-    if not ipv6.has_header(quoted):
+    if quoted is None:
         return f"{name} [|icmp6]"
-    dst = format_ip(ipv6.destination(quoted))
+    dst = quoted.fields["dst"]
     if code == icmpv6.BEYOND_SCOPE:
-        return f"{name} {dst}, source address {format_ip(ipv6.source(quoted))}{tail}"
+        return f"{name} {dst}, source address {quoted.fields['src']}{tail}"
     if code != icmpv6.PORT:
         return f"{name} {dst}{tail}"
-    proto, ports = ip.protocol(quoted), ip.ports(quoted)
+    proto, ports = quoted.fields["protocol"], ip.ports(quoted.data)
     if proto not in (TCP, UDP) or ports is None:
         return f"{name} [|icmp6]"
     return f"{name}, {dst} {'tcp' if proto == TCP else 'udp'} port {ports[1]}{tail}"

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from podwire.agents.node.terminal.core.headers import packets_in
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.wire import ethernet, ip, marked_frame, sleeve, tcp, udp, vxlan
-from podwire.emulator.net.wire.describe import MAX_DEPTH
-from podwire.emulator.net.wire.dissection import dissect
+from podwire.emulator.net.wire.dissection.dissector import MAX_DEPTH
 
 PODS = parse_address("10.0.1.2"), parse_address("10.0.2.2")
 PODS6 = parse_address("fd00:1::2"), parse_address("fd00:2::2")
@@ -77,20 +77,20 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_headers_are_listed_from_the_inside_out(case):
     data, expected = CASES[case]
-    assert [[*map(str, headers)] for headers in dissect(data)] == expected
+    assert [[*map(str, headers)] for headers in packets_in(data)] == expected
 
 
 def test_icmp_has_the_id_of_an_echo_or_the_ports_of_the_quoted_packet():
-    assert dissect(ECHO6)[0][0].echo_id == 0x102
-    assert dissect(UNREACHABLE)[0][0].quoted_ports == (4000, 80)
+    assert packets_in(ECHO6)[0][0].echo_id == 0x102
+    assert packets_in(UNREACHABLE)[0][0].quoted_ports == (4000, 80)
 
 
 def test_the_depth_of_tunnels_is_limited():
     packet = syn(PODS)
     for _ in range(MAX_DEPTH):
         packet = ip.build(*NODES, 4, packet)
-    assert dissect(packet)
-    assert not dissect(ip.build(*NODES, 4, packet))
+    assert packets_in(packet)
+    assert not packets_in(ip.build(*NODES, 4, packet))
 
 
 @given(st.integers(0, 120), st.binary(max_size=4))
@@ -100,4 +100,4 @@ def test_damaged_and_truncated_datagrams_raise_nothing(position, damage):
         damaged = data[:position] + damage + data[position + len(damage) :]
         # A datagram that ends before the damage is covered by the position 0.
         for length in range(position, len(damaged) + 1):
-            assert all(str(headers[0]) for headers in dissect(damaged[:length]))
+            assert all(str(headers[0]) for headers in packets_in(damaged[:length]))
