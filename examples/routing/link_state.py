@@ -48,7 +48,7 @@ class LinkState(RoutingProtocol):
     def choose_routes(self):
         """Search breadth first, along the links that both ends advertise."""
         links = {node: each["links"] for node, each in self.database.items()}
-        next_hops, queue = {self.name: None}, [self.name]
+        next_hops, queue = {self.name: ""}, [self.name]
         for node in queue:
             for other in links.get(node, ()):
                 if other not in next_hops and node in links.get(other, ()):

@@ -46,6 +46,7 @@ async def primary_according_to(host):
     """Return the primary's name, or None while this Sentinel lacks its peers or fails over."""
     async with Redis(host=host, port=26379) as sentinel:
         state = await sentinel.sentinel_master("main")
+    assert isinstance(state, dict)
     return state["ip"] if state["num-other-sentinels"] == 2 and state["flags"] == "master" else None
 
 

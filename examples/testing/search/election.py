@@ -35,7 +35,8 @@ class Election(leaderelection.LeaderElection):
         began = time.monotonic()
         with contextlib.suppress(*API_ERRORS):
             if await super().try_acquire_or_renew():
-                self.term, self.expires = self.observed_record.acquire_time, began + LEASE_S
+                assert self.observed_record is not None
+                self.term, self.expires = str(self.observed_record.acquire_time), began + LEASE_S
                 return True
         return False
 
@@ -55,10 +56,13 @@ async def operator(terms: list[str], *, checks_expiry: bool) -> None:
 
     name = socket.gethostname()
     config.load_incluster_config()
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
+    task = asyncio.current_task()
+    assert task is not None
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     async with client.ApiClient() as api:
         lock = LeaseLock("operator", "default", name, api)
-        settings = electionconfig.Config(lock, LEASE_S, RENEW_DEADLINE_S, RETRY_S, lead, None)
+        # The library accepts None as the last callback, although its annotation does not.
+        settings = electionconfig.Config(lock, LEASE_S, RENEW_DEADLINE_S, RETRY_S, lead, None)  # type: ignore[arg-type]
         election = Election(settings)
         with contextlib.suppress(asyncio.CancelledError):
             await election.run()

@@ -15,7 +15,7 @@ STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"
     "checks", [pytest.param(False, id="planted", marks=PLANTED), pytest.param(True, id="fixed")]
 )
 async def test_only_the_current_leader_acts(podwire_cluster, checks):
-    terms = []
+    terms: list[str] = []
     await podwire_cluster.apply(STATUS)
     main = functools.partial(operator, terms, checks_expiry=checks)
     async with podwire_cluster.serve(main, name="operator", replicas=2, kind="StatefulSet"):

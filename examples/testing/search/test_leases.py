@@ -13,7 +13,7 @@ PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted 
     "fencing", [pytest.param(False, id="planted", marks=PLANTED), pytest.param(True, id="fixed")]
 )
 async def test_no_update_is_lost(podwire_cluster, fencing):
-    writes = []
+    writes: list[int] = []
     async with (
         podwire_cluster.serve(store_app(writes, fencing=fencing), name="store", port=80),
         podwire_cluster.serve(worker_app, name="worker", port=80, replicas=2),

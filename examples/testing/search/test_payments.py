@@ -16,7 +16,7 @@ PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted 
     "idempotent", [pytest.param(False, id="planted", marks=PLANTED), pytest.param(True, id="fixed")]
 )
 async def test_nobody_pays_twice(podwire_cluster, idempotent):
-    ledger = {}
+    ledger: dict[str, str] = {}
     async with (
         podwire_cluster.serve(bank_app(ledger), name="bank", port=80),
         podwire_cluster.serve(shop_app(idempotent=idempotent), name="shop", port=80),

@@ -197,3 +197,31 @@ def test_a_cluster_starts_in_a_project_with_such_names(python: Path, project: Pa
             assert out == "node-0\n"
         finally:
             run(*command, "down", *name, cwd=project, **env)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("checker", ["mypy", "pyright"])
+def test_type_checkers_accept_the_examples_with_the_wheel(
+    checker: str, python: Path, tmp_path: Path
+) -> None:
+    if checker == "pyright" and not shutil.which("node"):
+        pytest.skip("pyright needs Node.js")
+    shutil.copytree(ROOT / "examples", tmp_path / "examples")
+    # A checker that does not see our types would accept this file too.
+    (tmp_path / "mistake.py").write_text('import podwire\n\npodwire.Cluster(nodes="2")\n')
+    options = {
+        "mypy": ["--python-executable", python, "--check-untyped-defs", "--ignore-missing-imports"],
+        "pyright": ["--pythonpath", python],
+    }
+    done = subprocess.run(
+        [sys.executable, "-m", checker, *options[checker], "."],
+        cwd=tmp_path,
+        # With this variable, pyright does not ask the package index for a newer version.
+        env={"PATH": os.environ["PATH"], "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    errors = [line for line in done.stdout.splitlines() if " error: " in line]
+    assert len(errors) == 1, done.stdout + done.stderr
+    assert "mistake.py:3:" in errors[0]
