@@ -210,6 +210,27 @@ def test_days_of_renewals_keeps_every_subnet(tmp_path: Path) -> None:
     run(main, tmp_path)
 
 
+def test_a_short_lease_survives_failed_renewals(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    extend, failures = LeaseRegistry.extend, [EtcdError(Code.UNAVAILABLE, "away")] * 3
+
+    async def fail_at_first(*arguments: Any) -> Lease | None:
+        if failures:
+            raise failures.pop()
+        return await extend(*arguments)
+
+    async def main(world: World, folder: Path) -> None:
+        cluster = await cluster_of(world, folder, 1, ttl_s=4)
+        await asyncio.sleep(10)
+        assert not cluster.nodes["w1"].ended
+        await cluster.stop()
+
+    monkeypatch.setattr(LeaseRegistry, "extend", fail_at_first)
+    run(main, tmp_path)
+    assert not failures
+
+
 def test_a_returning_node_gets_its_subnet_back_and_peers_learn_its_new_mac(
     tmp_path: Path,
 ) -> None:
