@@ -88,6 +88,8 @@ class BirdDaemon:
         self._md5_keys: dict[str, str] = {}
         # Called when they change, with the key for each neighbor's address on the host.
         self.on_keys: Callable[[dict[str, str]], None] = lambda keys: None
+        # Called when a session sends or receives.
+        self.on_data: Callable[[], None] = lambda: None
         self._is_simulated = bool(getattr(self.loop, "fabric", None))
         self._has_warned = False
         self._timer: asyncio.TimerHandle | None = None
@@ -276,6 +278,7 @@ class BirdDaemon:
                 tcp = self._tcp_connections.get(number)
                 if tcp is not None:
                     tcp.write(data)
+                    self.on_data()
             # Only the present events: output that follows from them must be sent before the next
             # ones.
             events = speaker.take_events()

@@ -21,6 +21,7 @@ class NodeMethod(StrEnum):
     REASONS = auto()
     JOURNAL = auto()
     BLOCKING_CHANGES = auto()
+    BYPASSED = auto()
     SESSIONS = auto()
     ROUTING = auto()
     ROUTING_EVENTS = auto()

@@ -17,6 +17,7 @@ from podwire.emulator.testing.given_file import GivenFile
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.known_exits import KnownExits
 from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.emulator.testing.shortcut_warning import ShortcutWarning
 from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
@@ -33,8 +34,8 @@ class ClusterLifecycle:
 
     def __init__(self, file: object, options: ClusterOptions, time: str) -> None:
         self.name = options.name or f"test-{secrets.token_hex(4)}"
-        given = GivenFile.of(file)
-        if file is None and options.control_traffic is None:
+        given, traffic = GivenFile.of(file), options.control_traffic
+        if file is None and traffic is None:
             # Over the emulated network, requests to the API server take half of a node's start.
             options = options._replace(control_traffic="host")
         self._machines: Machines
@@ -57,7 +58,10 @@ class ClusterLifecycle:
             self._machines = Processes(self.name, [*to_flags(options), *paths], inline=given.inline)
         else:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
-        self.has_dns = options.dns is not False and not given.disables_dns()
+        fields = given.fields()
+        traffic = traffic or fields.get("controlTraffic")
+        self._shortcut = ShortcutWarning(is_chosen=traffic in ("emulated", "host"))
+        self.has_dns = options.dns is not False and fields.get("dns") is not False
         # Whether programs can resolve names.
         self._dns_answers = False
         self._chaos = ChaosPlan()

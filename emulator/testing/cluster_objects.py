@@ -20,6 +20,7 @@ from podwire.emulator.testing.conditions import (
     parse_condition,
     why_unreachable,
 )
+from podwire.emulator.testing.event_loop import running_loop
 from podwire.emulator.testing.known_exits import Awareness
 from podwire.emulator.testing.objects import read_manifest
 from podwire.emulator.testing.watches import time_limit, until, until_served
@@ -209,7 +210,9 @@ class ClusterObjects(ClusterLifecycle):
         for word in (where, *argv):
             check_text("exec", word, "pass each word as a separate argument")
         if self._machines.find(where) is not None:
+            command, began_at = " ".join((*argv, stdin)), running_loop().time()
             done = await self._machines.run_on_node(where, argv, stdin)
+            await self._shortcut.check_command(self._machines, where, command, began_at)
         else:
             api = self._api.client
             async with advised(self._api, namespace):

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
+
+# JSON is YAML if these characters are escaped, and those beyond U+FFFF are not.
+_NEEDS_ESCAPE: Final = re.compile(r"[\x7f-\uffff]")
 
 
 class GivenFile(NamedTuple):
@@ -29,24 +33,24 @@ class GivenFile(NamedTuple):
                 "file: expected the path of a cluster file or a mapping of its fields, "
                 f"got {file!r}"
             )
-        # JSON is YAML, except for its escapes of characters beyond U+FFFF.
-        return cls(inline=json.dumps(_plain(file, ""), ensure_ascii=False))
+        text = json.dumps(_plain(file, ""), ensure_ascii=False)
+        return cls(inline=_NEEDS_ESCAPE.sub(lambda found: f"\\u{ord(found[0]):04x}", text))
 
     def read(self) -> str | None:
         """Return the text; raises UsageError."""
         return self.inline if self.path is None else read_text_file(self.path)
 
-    def disables_dns(self) -> bool:
-        """Return whether it has ``dns: false``."""
+    def fields(self) -> dict[str, Any]:
+        """Return the fields, not yet validated."""
         if self.path is None:
-            return json.loads(self.inline or "{}").get("dns") is False
+            return dict(json.loads(self.inline or "{}"))
         from podwire.emulator.base.files.yamltext import load_yaml
 
         try:
             documents = load_yaml(read_text_file(self.path))
         except UsageError:
-            return False  # starting the cluster reports the error
-        return any(isinstance(each, dict) and each.get("dns") is False for each in documents)
+            return {}  # starting the cluster reports the error
+        return next((each for each in documents if isinstance(each, dict)), {})
 
 
 def _plain(value: object, field: str) -> object:

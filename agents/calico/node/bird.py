@@ -216,6 +216,7 @@ class NodeBird(WireSpeaker):
         )
 
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
+        daemon.on_data = lambda: env.notices.note_exchange("BGP")
         # A node has one list of keys, so only one of its speakers writes it.
         if self._node.port_lists is not None and self.version == min(self._node.families):
             from podwire.agents.node.boundary.port_list import KEYS, PortList

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         Url,
     )
     from podwire.emulator.host.control.node_state import (
+        Bypassed,
         Conversation,
         DroppedFlow,
         NodeState,
@@ -118,13 +119,27 @@ class NodeClient(TypedClient):
     # Captures and traces
 
     def capture(
-        self, netns: str, device: str, count: int = 0, stop: AsyncIterator[object] | None = None
+        self,
+        netns: str,
+        device: str,
+        count: int = 0,
+        stop: AsyncIterator[object] | None = None,
+        *,
+        interval_s: float = 0.0,
     ) -> AsyncGenerator[CaptureChunk, None]:
         """Capture ``count`` frames (0: no limit) of a device; ``netns`` "" is the root namespace.
 
         When ``stop`` yields anything, the remaining frames are sent and the stream ends.
+        ``interval_s`` is the least time between two chunks of frames.
         """
-        return self._stream(NodeMethod.CAPTURE, feed=stop, netns=netns, device=device, count=count)
+        return self._stream(
+            NodeMethod.CAPTURE,
+            feed=stop,
+            netns=netns,
+            device=device,
+            count=count,
+            interval_s=interval_s,
+        )
 
     async def netns(self) -> list[Namespace]:
         """Return the network namespaces, the root namespace first."""
@@ -183,6 +198,10 @@ class NodeClient(TypedClient):
     async def drops(self, *, clear: bool = False) -> list[DroppedFlow]:
         """Return the conversations that lost packets recently; ``clear`` forgets them."""
         return cast("list[DroppedFlow]", await self._call_recent(NodeMethod.DROPS, clear=clear))
+
+    async def bypassed(self) -> Bypassed:
+        """Return what captures and firewall rules miss of the node's control traffic."""
+        return cast("Bypassed", await self._call_recent(NodeMethod.BYPASSED))
 
     async def sessions(self) -> list[Session]:
         """Return only the ``sessions`` of ``inspect``."""

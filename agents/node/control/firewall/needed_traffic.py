@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -82,6 +83,23 @@ def blocked(
         check.forwarded(pods)
         known = cached[version] = (key, list(check.found.values()))
     return known[1]
+
+
+def bypassed_rules(
+    config: NodeConfig, kernel: Kernel, machines: Mapping[int, str]
+) -> list[Blocked]:
+    """Return the control traffic that would be blocked if it used the emulated network."""
+    emulating = dataclasses.replace(config, emulates_control=True)
+    found: list[Blocked] = []
+    for version in config.families:
+        check = _Check(config, kernel, version)
+        emulated = list(_needs(config, kernel, machines, (), version))
+        for need in _needs(emulating, kernel, machines, (), version):
+            # Requests to the kubelet use the host's sockets with either setting.
+            if need not in emulated and need.affects != "kubelet":
+                check.local(need)
+        found += check.found.values()
+    return found
 
 
 def _pod_ports(kernel: Kernel, version: int) -> list[tuple[int, str, int]]:
