@@ -58,8 +58,8 @@ $(VENV)/.installed: $(VENV)/.created pyproject.toml
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(VENV)/.runtime ## Start a cluster, give a guided tour, and remove it
-	$(BIN)/podwire demo
+demo: $(VENV)/.runtime ## Follow a request through flannel, Calico and gossip
+	$(BIN)/podwire demo --overview
 
 # Every step runs even if an earlier one fails, and any failure fails the target.
 STEPS = $(MAKE) --no-print-directory --keep-going

@@ -26,7 +26,7 @@ def demonstrate(demo: Demo, cluster: Mapping[str, Any]) -> None:
     demo.on_node(nodes[0], "bridge", "fdb", "show", "dev", "flannel.1", print_output=True)
     demo.on_node(nodes[0], "cat", "/run/flannel/subnet.env", print_output=True)
     demo.step("The subnet leases in etcd, as flannel writes them")
-    leases = asyncio.run(_read_leases(cluster["etcd"]["endpoints"]))
+    leases = asyncio.run(read_leases(cluster["etcd"]["endpoints"]))
     for key, value, ttl_s in leases:
         print(f"  {key}  {value}  (ttl {ttl_s} s)")
     holders = {json.loads(value)["PublicIP"] for _, value, _ in leases}
@@ -34,7 +34,8 @@ def demonstrate(demo: Demo, cluster: Mapping[str, Any]) -> None:
     demo.require(all(86000 < ttl_s <= 86400 for *_, ttl_s in leases), "expected 24-hour leases")
 
 
-async def _read_leases(endpoints: list[str]) -> list[tuple[str, str, int]]:
+async def read_leases(endpoints: list[str]) -> list[tuple[str, str, int]]:
+    """Return the key, the value and the remaining seconds of each subnet lease in etcd."""
     async with EtcdClient(endpoints) as client:
         found = await client.get(b"/coreos.com/network/subnets/", prefix=True)
         rows = []

@@ -5,5 +5,6 @@
 - ``status`` (with ``health`` and ``bgp_sessions``), ``cluster_list`` and ``doctor`` only report.
 - ``nodes`` adds and removes nodes.
 - ``stop`` keeps a cluster's files, and ``down`` removes them; see also ``other_machines``.
-- ``demo`` and its variants run a cluster through the other subcommands.
+- ``demo`` and its variants run a cluster through the other subcommands; ``demo_overview`` uses
+  the Python API.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -37,9 +38,14 @@ NGINX_TITLE: Final = "<title>Welcome to nginx!</title>"
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", default="demo", help="name of the demo's cluster (default: demo)")
     parser.add_argument(
+        "--overview",
+        action="store_true",
+        help="follow one request through flannel, Calico and gossip: a lease, a decoded packet, a "
+        "BGP UPDATE and a detour",
+    )
+    parser.add_argument(
         "--network",
         choices=_Networks(),
-        default=networks.DEFAULT,
         help=f"pod network (default: {networks.DEFAULT})",
     )
     parser.add_argument(
@@ -77,7 +83,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_show_option(parser, "with --tmux: let the nodes ")
 
 
-def run(args: argparse.Namespace) -> int:
+def _check_options(args: argparse.Namespace) -> None:
+    if args.overview and (args.network or args.racks is not None or args.keep or args.tmux):
+        raise UsageError(
+            "--overview runs its own three clusters; omit --network, --racks, --keep and --tmux"
+        )
     if args.tmux and args.keep:
         raise UsageError("--keep does not apply to --tmux: the cluster ends with the session")
     if not args.tmux and (args.detach or args.nodes is not None):
@@ -90,6 +100,11 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError("--racks does not apply to --tmux")
     if args.racks not in (None, 2, 3, 4):
         raise UsageError(f"--racks: the demo has 2 to 4 racks, got {args.racks}")
+
+
+def run(args: argparse.Namespace) -> int:
+    _check_options(args)
+    network_name = args.network or networks.DEFAULT
     # The demo ends with 'podwire down', which must not hit a cluster that it did not start.
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
@@ -102,13 +117,17 @@ def run(args: argparse.Namespace) -> int:
         nodes = 3 if args.nodes is None else args.nodes
         shows = shown_details(args.show, os.environ)
         return run_session(
-            args.name, args.network, nodes, shows, expiry=args.expiry, detach=args.detach
+            args.name, network_name, nodes, shows, expiry=args.expiry, detach=args.detach
         )
     with tempfile.TemporaryDirectory(prefix="podwire-demo-") as scratch:
-        network = networks.find(args.network)
+        network = networks.find(network_name)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)
         try:
-            if args.racks:
+            if args.overview:
+                from podwire.emulator.cli.lifecycle import demo_overview
+
+                demo_overview.demonstrate(demo)
+            elif args.racks:
                 from podwire.emulator.cli.lifecycle.demo_racks import demonstrate
 
                 demonstrate(demo, args.racks)
@@ -127,6 +146,8 @@ def run(args: argparse.Namespace) -> int:
             if not args.keep:
                 demo.podwire("down", "--name", args.name, check=False)
         demo.summary()
+        if args.overview:
+            demo_overview.print_next_commands()
     return 0
 
 
@@ -323,6 +344,16 @@ class Demo:
     def require(self, condition: bool, error: str) -> None:
         if not condition:
             raise DemoError(f"step {self._steps}: {error}")
+
+    @contextlib.contextmanager
+    def failing_on(self, *errors: type[Exception]) -> Iterator[None]:
+        """Report these exceptions as the failure of the current step."""
+        try:
+            yield
+        except DemoError:
+            raise
+        except errors as error:
+            raise DemoError(f"step {self._steps}: {error}") from None
 
     def show_page(self, page: str, client: str) -> None:
         """Print the title and the size of a response, which must be nginx's page."""

@@ -44,6 +44,17 @@ def listening(network: int, protocol: str = "tcp") -> list[tuple[int, int]]:
     return [each[:2] for each in _sockets(network, state, protocol)]
 
 
+def listening_in_process(pid: int, protocol: str) -> list[tuple[int, int]]:
+    """Like ``listening``, for the sockets that one process of this user has open."""
+    files = set()
+    for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+        with contextlib.suppress(OSError):  # it was closed
+            files.add(str(descriptor.readlink()))
+    state = _LISTEN if protocol == "tcp" else _UNCONNECTED
+    rows = _rows(_tables(pid, protocol), state)
+    return [_end(row[1]) for row in rows if f"socket:[{row[9]}]" in files]
+
+
 def has_server(network: int, port: int, protocol: str) -> bool:
     """Return whether a program listens on a port of "tcp" or "udp"."""
     return any(local_port == port for _, local_port in listening(network, protocol))
@@ -52,12 +63,19 @@ def has_server(network: int, port: int, protocol: str) -> bool:
 def _sockets(network: int, state: str, protocol: str = "tcp") -> list[Key]:
     for pid in programs_in((os.fstat(network).st_ino,), "net"):
         with contextlib.suppress(OSError):  # it has exited
-            tables = sorted(Path(f"/proc/{pid}/net").glob(f"{protocol}*"))
-            rows = [line.split() for each in tables for line in each.read_text().splitlines()[1:]]
-            ends = [(_end(row[1]), _end(row[2])) for row in rows if row[3] == state]
-            if tables:
-                return [(*local, *remote) for local, remote in ends]
+            if tables := _tables(pid, protocol):
+                return [(*_end(row[1]), *_end(row[2])) for row in _rows(tables, state)]
     return []
+
+
+def _tables(pid: int, protocol: str) -> list[Path]:
+    """Return the socket tables of a process's network namespace, for all IP versions."""
+    return sorted(Path(f"/proc/{pid}/net").glob(f"{protocol}*"))
+
+
+def _rows(tables: list[Path], state: str) -> list[list[str]]:
+    rows = [line.split() for each in tables for line in each.read_text().splitlines()[1:]]
+    return [row for row in rows if row[3] == state]
 
 
 def _end(text: str) -> tuple[int, int]:

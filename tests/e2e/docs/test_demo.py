@@ -1,10 +1,14 @@
-"""podwire demo, for a user without kubectl.  CI's ``make demo`` runs it with the stock kubectl."""
+"""podwire demo, for a user without kubectl.
+
+.ci/run runs it with the stock kubectl, and all steps of ``--overview`` as ``make demo``.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import re
+import signal
 import subprocess
 from typing import TYPE_CHECKING
 
@@ -84,6 +88,23 @@ def test_a_demo_that_is_killed_leaves_no_cluster(podwire: Podwire) -> None:
                 break
         assert processes_of(podwire.name) != []
         demo.kill()
+    wait_for("every process has ended", lambda: not processes_of(podwire.name))
+    assert podwire.name not in os.listdir(podwire.home)
+
+
+def test_ctrl_c_ends_the_overview_quietly_and_removes_its_cluster(podwire: Podwire) -> None:
+    with subprocess.Popen(
+        demo_command(podwire, "--overview"),
+        env=podwire.env,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    ) as demo:
+        assert any(line.startswith("[2]") for line in demo.stdout), demo.stderr.read()
+        os.killpg(demo.pid, signal.SIGINT)
+        _, errors = demo.communicate(timeout=60)
+    assert (demo.returncode, errors) == (130, "")
     wait_for("every process has ended", lambda: not processes_of(podwire.name))
     assert podwire.name not in os.listdir(podwire.home)
 

@@ -28,6 +28,7 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
     arguments: Any = SimpleNamespace(
         name="mine",
         network="flannel",
+        overview=False,
         keep=keep,
         tmux=False,
         show=None,
