@@ -123,6 +123,8 @@ class CaptureChunk(TypedDict):
     dropped: int
     # In the first chunk: a description of the interface.
     listening: NotRequired[str]
+    # In the first chunk of a NIC: the emulated port whose packets it sends as real VXLAN.
+    vxlan_port: NotRequired[int]
     # The device was removed; no chunk follows.
     gone: NotRequired[bool]
 

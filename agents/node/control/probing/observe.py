@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.net.addr import LOOPBACK6, format_ip, ip_version, is_link_local, parse_address
+from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.wire import pcapng
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ class Observer:
         ns = kernel.netns(call.param("netns", str, "") or kernel.root.name)
         device = call.param("device", str)
         count = call.param("count", int, 0)
+        interval_s = call.param("interval_s", float, 0.0)
         frames: list[tuple[float, bytes, bool]] = []
         arrived = asyncio.Event()
         dropped = buffered = 0
@@ -79,7 +81,15 @@ class Observer:
             header = pcapng.section_header() + pcapng.interface(
                 device, description=interface, linktype=linktype
             )
-            yield {"data": header, "packets": 0, "dropped": 0, "listening": interface}
+            first: CaptureChunk = {
+                "data": header,
+                "packets": 0,
+                "dropped": 0,
+                "listening": interface,
+            }
+            if isinstance(nic := ns.devices.get(device), Underlay):
+                first["vxlan_port"] = nic.vxlan_port
+            yield first
             sent = 0
             while count == 0 or sent < count:
                 await arrived.wait()
@@ -96,6 +106,8 @@ class Observer:
                 yield {"data": data, "packets": len(batch), "dropped": dropped, "gone": gone}
                 if gone or ending.done():
                     return
+                if interval_s:
+                    await asyncio.sleep(interval_s)
         finally:
             ending.cancel()
             handle.close()
