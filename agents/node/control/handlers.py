@@ -347,8 +347,11 @@ class Handlers:
                 yield each
 
     async def _protocol(self, call: Call) -> AsyncGenerator[list[ProtocolEvent], None]:
+        from podwire.agents.node.control.live.own_subnets import OwnSubnets
+        from podwire.agents.node.control.state.routing import routing_state
         from podwire.agents.pod_network.protocol import ProtocolReport
 
+        subnets = OwnSubnets(lambda: routing_state(self._kernel.root, self._services))
         now = call.param("now", float) or self._env.clock.time()
         report = ProtocolReport(self._config.name, now, set(call.param("ignored", list)))
         with report.cleanup:
@@ -357,6 +360,8 @@ class Handlers:
                 daemon, *_ = self._services.units if is_router else self._config.pod_network.units
                 async for each in report.batches(daemon, self._services.units[daemon].gate):
                     yield each
+                    if fields := subnets.change(self._env.clock.monotonic()):
+                        report.add("subnets", "", routine=True, **fields)
 
     def _watch_protocol(self, report: ProtocolReport) -> bool:
         """Connect a report to the routing daemon; return False if the machine has none."""

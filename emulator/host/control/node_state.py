@@ -512,3 +512,6 @@ class ProtocolEvent(TypedDict, total=False):
     count: int
     links: list[dict[str, object]]
     others: list[str]
+    subnets: list[str]
+    local_as: int
+    expires_in: float
