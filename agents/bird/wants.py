@@ -42,7 +42,12 @@ def bird_wants(kernel: KernelProtocol | None, sessions: list[Session]) -> Wants:
 def bird_sessions(peers: Iterable[Peer], bfd: Iterable[BfdRow], now: float) -> list[Session]:
     """Return the BGP sessions that the configuration enables, and the BFD sessions."""
     found: list[Session] = [
-        {**_bgp_session(peer, now), "local_as": config.local_as, "is_reflector": config.rr_client}
+        {
+            **_bgp_session(peer, now),
+            "local_as": config.local_as,
+            "peer_as": config.peer_as,
+            "is_reflector": config.rr_client,
+        }
         for peer in peers
         if not (config := peer.config).disabled
     ]

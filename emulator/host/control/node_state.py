@@ -177,8 +177,9 @@ class Session(TypedDict):
     expires_in_s: float
     # The time since the last message from the peer.
     silent_for_s: float
-    # Only of BGP: this end's AS number, and whether it reflects routes to the peer.
+    # Only of BGP: the AS numbers, and whether this end reflects routes to the peer.
     local_as: NotRequired[int]
+    peer_as: NotRequired[int]
     is_reflector: NotRequired[bool]
     # Only in ``Wants``, for an entry of a member list that is not a session: "self" for the node's
     # own, and "left" for a member that has left.  They become ``NodeState.member_list``.
