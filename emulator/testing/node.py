@@ -40,6 +40,9 @@ class Node:
             self._name = self._machines.machine(name)["name"]
         except PodwireError as error:
             raise UsageError(str(error)) from None
+        status = self._machines.initial_status
+        addresses = addresses_of(status)[self._name]
+        self._address = addresses[-1 if status.get("primary_family") == "ipv6" else 0]
 
     def __repr__(self) -> str:
         return f"Node({self._name!r})"
@@ -51,8 +54,8 @@ class Node:
 
     @property
     def address(self) -> str:
-        """The address in the emulated network; in a dual-stack cluster, the IPv4 address."""
-        return addresses_of(self._machines.initial_status)[self._name][0]
+        """The address in the emulated network; in a dual-stack cluster, of the primary family."""
+        return self._address
 
     async def subnets(self) -> tuple[Subnet, ...]:
         """Return the subnets from which this node's pods get addresses, without expired leases."""
@@ -168,4 +171,5 @@ def select_routes(routes: Sequence[Route], to: str) -> tuple[Route, ...]:
         for route, prefix in prefixes.items()
         if wanted.network_address in prefix
     }
-    return tuple(route for route, rank in ranks.items() if rank == max(ranks.values()))
+    best = max(ranks.values(), default=None)
+    return tuple(route for route, rank in ranks.items() if rank == best)

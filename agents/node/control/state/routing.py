@@ -32,7 +32,7 @@ def routing_state(ns: NetNs, services: Services) -> RoutingState:
     )
     return RoutingState(
         tuple(_subnets(ns, services, wants)),
-        tuple(_routes(ns, services, wants, detours)),
+        tuple(_routes(ns, services, wants)),
         tuple(sorted(sessions, key=lambda each: (len(each.peer), each.peer))),
     )
 
@@ -55,12 +55,11 @@ def _prefixes(subnet: str) -> list[str]:
     return [str(each) for each in ipaddress.summarize_address_range(first, last)]
 
 
-def _routes(
-    ns: NetNs, services: Services, wants: Sequence[Wants], detours: Mapping[str, str]
-) -> Iterator[Route]:
+def _routes(ns: NetNs, services: Services, wants: Sequence[Wants]) -> Iterator[Route]:
     name_of = services.links.name_of
     # A gateway can be the address of a tunnel device, whose node only the daemon knows.
-    peers = {(each.route.dst, each.route.gateway): each.peer for w in wants for each in w.routes}
+    nodes = {each.route.gateway: each.peer for one in wants for each in one.routes}
+    nodes.update((vtep.ip, vtep.peer) for one in wants for vtep in one.vteps)
     for version in services.config.families:
         for route in ns.routes("main", version):
             if version == 6 and is_link_local(route.dst.network):
@@ -69,8 +68,7 @@ def _routes(
                 via = gateway = None
                 if path.gateway is not None:
                     gateway = format_ip(path.gateway)
-                    peer = name_of(peers.get((route.dst, path.gateway), 0))
-                    via = name_of(path.gateway) or detours.get(peer, peer) or None
+                    via = name_of(path.gateway) or name_of(nodes.get(path.gateway, 0)) or None
                 yield Route(
                     prefix=str(route.dst),
                     via=via,
