@@ -102,6 +102,7 @@ nav:
   - Test your software:
       - serving.md
       - attached-tests.md
+      - network-state.md
       - virtual-time.md
       - fault-search.md
       - replays.md
