@@ -68,7 +68,8 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         [suggested] = re.findall(r"^ +(.* run web .*)", podwire.run(screen).out, re.M)
         podwire.run([*tmux, "send-keys", suggested, "Enter"])
         wait_for("the suggested command works", lambda: "web created" in podwire.run(screen).out)
-        assert "node-1" in podwire.podwire("kubectl", "get", "pod", "web", "-o", "wide").out
+        pods = ["podwire", "kubectl", "--name", podwire.name, "get", "pods", "-o", "wide"]
+        assert "node-1" in podwire.run(pods).out
         podwire.run([*tmux, "send-keys", 'echo "in $PODWIRE_CLUSTER"', "Enter"])
         wait_for("the shell's selection", lambda: f"in {podwire.name}" in podwire.run(screen).out)
         podwire.run([*tmux, "new-window"])

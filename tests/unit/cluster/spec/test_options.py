@@ -61,7 +61,7 @@ def test_options_survive_the_command_line_and_the_stored_record(names: set[str])
 
 
 def test_each_argument_of_cluster_reaches_podwire_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster_lifecycle, "Processes", lambda _name, words: parse(words))
+    monkeypatch.setattr(cluster_lifecycle, "Processes", lambda _name, words, inline: parse(words))
     without_arguments = Cluster()._machines
     for name in inspect.signature(Cluster).parameters.keys() - {
         "file",
