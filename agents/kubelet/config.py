@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack_connector import Dialer
+    from podwire.emulator.net.wire.messages import MessageParser
     from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import PulledImage
@@ -60,6 +61,8 @@ class KubeletConfig:
     behavior: KubeletBehavior = MODERN.kubelet
     # The command-line tools in containers.
     tools: Tools = MODERN.tools
+    # Loads the parsers of the cluster's control protocols, for tcpdump.
+    message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
     # If it is not the Node's name.
     host_name: str = ""
     cluster_dns: str = ""

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.wire.messages import MessageParser
     from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.commands.table import Commands
     from podwire.emulator.userland.shell.files import MemoryFiles
@@ -147,6 +148,7 @@ class Container:
     pid: int = 0
     watches: ClusterWatches | None = None
     run_speaker: Program | None = None
+    message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
     # Only in the node's network namespace; see ``KubeletConfig``.
     node_shell: Callable[..., ShellContext] | None = None
     # Records an Event about something that is not emulated.
@@ -414,6 +416,7 @@ class Container:
             stdin=stdin,
             style=self.image.style,
             tools=self.tools,
+            message_parsers=self.message_parsers,
             interrupt=interrupt,
             tty=tty,
             processes=self.processes,

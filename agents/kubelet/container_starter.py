@@ -98,6 +98,7 @@ class ContainerStarter:
             kernel=node.kernel,
             role=node.role,
             tools=node.config.tools,
+            message_parsers=node.config.message_parsers,
             watches=node.watches,
             run_speaker=node.config.run_speaker if self.pod.host_network else None,
             node_shell=node.config.node_shell if self.pod.host_network else None,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.agents.message_parsers import cluster_parsers
 from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.tls.support import SCHEME
@@ -181,6 +182,7 @@ def root_shell(
         clock=env.clock,
         rng=env.rng,
         etcd_endpoints=_etcd_endpoints(config),
+        message_parsers=lambda: cluster_parsers(config.pod_network),
         log=env.log,
         **streams,
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.config import KubeletConfig
+from podwire.agents.message_parsers import cluster_parsers
 from podwire.agents.node.core.annotations import network_annotations
 from podwire.emulator.net.addr import format_ip
 
@@ -60,6 +61,7 @@ def kubelet_config(
         token=config.kubelet_token,
         behavior=config.era.kubelet,
         tools=config.era.tools,
+        message_parsers=lambda: cluster_parsers(config.pod_network),
         cluster_dns="" if config.cluster_dns is None else format_ip(config.cluster_dns),
         cluster_domain=config.cluster_domain,
         max_pods=config.max_pods,

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.wire.messages import MessageParser
     from podwire.emulator.userland.shell.commands.table import Commands
 
 MAX_DIGITS = 18  # always fits into 64 bits
@@ -248,6 +249,8 @@ class ShellContext:
     # Of a machine: where it reaches the cluster's etcd without credentials, or "".
     etcd_endpoints: str = ""
     console: Console | None = None
+    # Loads the parsers of the cluster's control protocols, for tcpdump.
+    message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
 
     @property
     def has_bash(self) -> bool:

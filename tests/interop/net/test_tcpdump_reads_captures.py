@@ -16,6 +16,7 @@ from podwire.emulator.net.wire import pcapng
 from podwire.emulator.net.wire.dissection.lines import describe_frame
 from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
 from podwire.emulator.userland.shell.commands.net.packet_text import LinePrinter
+from tests.support.net import bgp_samples
 from tests.support.net.ipv6_samples import rare_frames
 from tests.support.net.joined_kernels import Segment
 from tests.support.net.translate import translate
@@ -211,6 +212,16 @@ def test_the_nic_shows_vxlan(version: int, outer: int) -> None:
     printer = LinePrinter(verbose=2, links=True, all_vxlan=True)
     text = "\n".join(printer.line(frame, ethernet=True) for frame in record.frames)
     assert text.splitlines() == tcpdump(bytes(record.data), "-evvT", "vxlan")
+
+
+@pytest.mark.parametrize("option", ["-v", "-vv"])
+def test_bgp_is_printed_as_by_tcpdump(option: str) -> None:
+    frames = [bgp_samples.frame(payload) for payload in bgp_samples.PAYLOADS]
+    data = pcapng.section_header() + pcapng.interface("eth0")
+    data += b"".join(pcapng.packet(0, 0, frame, outbound=True) for frame in frames)
+    printer = LinePrinter(whole_numbers=True, **OPTIONS[option])
+    ours = "\n".join(printer.line(frame, ethernet=True) for frame in frames)
+    assert ours.splitlines() == tcpdump(data, option)
 
 
 def test_tcpdump_decodes_ip_in_ip() -> None:

@@ -124,7 +124,7 @@ class Dissector:
             return [self._vxlan(span, depth)]
         is_sleeve = source == destination == sleeve.PORT and not depth
         # A part of a sleeve's datagram cannot be told from an encrypted one.
-        is_whole = not packet.fields["more_fragments"] and not packet.error
+        is_whole = not packet.fields["more_fragments"] and packet.length >= packet.fields["length"]
         if is_sleeve and is_whole and len(span.data) >= sleeve.NAME_SIZE:
             return [self._sleeve(span, depth)]
         return []

@@ -106,14 +106,15 @@ def icmp_text(icmp: Layer, verbose: int) -> str:
         case icmpv6.PARAMETER_PROBLEM:
             text = f"parameter problem, code-#{code}"
         case _:
-            return f"ICMP6, unknown icmp6 type ({kind}){length}{'' if verbose > 1 else _dump(data)}"
+            rows = "" if verbose > 1 else hex_rows(data)
+            return f"ICMP6, unknown icmp6 type ({kind}){length}{rows}"
     return f"ICMP6, {text}{tail}"
 
 
 def _unreachable(icmp: Layer, verbose: int, tail: str) -> str:
     code, quoted = icmp.fields["code"], icmp.child("IPv6")
     if code > icmpv6.PORT:
-        return f"unknown unreach code ({code}){tail if verbose > 1 else _dump(icmp.data)}"
+        return f"unknown unreach code ({code}){tail if verbose > 1 else hex_rows(icmp.data)}"
     name = _UNREACHABLE.get(code, "unreachable port")
     if quoted is None:
         return f"{name} [|icmp6]"
@@ -148,11 +149,12 @@ def _discovery_options(data: bytes, verbose: int) -> str:
         text += f"\n\t  {name} option ({kind}), length {size} ({size // 8}): "
         text += format_mac(value) if kind in _MAC_OPTIONS else ""
         if verbose > 1 or kind not in _MAC_OPTIONS:
-            text += _dump(value, "\t    " if verbose > 1 else "\t  ")
+            text += hex_rows(value, "\t    " if verbose > 1 else "\t  ")
         at += size
     return text
 
 
-def _dump(data: bytes, indent: str = "\t") -> str:
+def hex_rows(data: bytes, indent: str = "\t") -> str:
+    """Return the lines with which tcpdump shows a value that it does not decode."""
     rows = ((at, data[at : at + _HEX_ROW]) for at in range(0, len(data), _HEX_ROW))
     return "".join(f"\n{indent}0x{at:04x}:  {row.hex(' ', -2)}" for at, row in rows)

@@ -155,7 +155,7 @@ def _unreachable(icmp: Layer) -> str:
             return f"{dst} protocol {proto} unreachable"
         case icmpv4.PORT:
             # The quote can end before the transport header does.
-            _, port = ip.ports(quoted.data) or (0, 0)
+            port = int.from_bytes(quoted.payload.data[2:4])
             name = _PROTOCOL_NAMES.get(proto, f"protocol {proto}")
             return f"{dst} {name} port {port} unreachable"
         case icmpv4.FRAG_NEEDED:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.wire.dissection.applications import DNS_PORT, HTTP_PORTS
 from podwire.emulator.net.wire.dissection.dissector import ports_of
+from podwire.emulator.userland.shell.commands.net.bgp_text import BGP_PORT, bgp_text
 
 if TYPE_CHECKING:
     from podwire.emulator.net.wire.dissection.applications import DnsRecord
@@ -25,6 +26,9 @@ def tcp_payload_text(segment: Layer, verbose: int, cut: int) -> str:
         return ""
     if http := segment.child("HTTP"):
         return _http(http, verbose, cut)
+    if verbose and BGP_PORT in ports_of(segment):
+        data = segment.payload.data
+        return bgp_text(data[: len(data) - cut], dumps=verbose > 1)
     name = ": HTTP" if HTTP_PORTS.intersection(ports_of(segment)) else ""
     return name + _messages(segment, verbose, cut)
 

@@ -218,6 +218,7 @@ class _Output:
         self._writer = Writer(ctx, args, link, snapshot) if "w" in args else None
         self._stamps = len(args.values("t"))
         self._printer = packet_text.LinePrinter(
+            ctx.message_parsers() if "v" in args else (),
             whole_numbers="S" in args,
             verbose=len(args.values("v")),
             links="e" in args,
