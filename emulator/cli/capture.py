@@ -17,6 +17,7 @@ from podwire.emulator.cli.running_cluster import (
 )
 from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor_messages import machines_of
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.pod_references import find_pod
@@ -25,8 +26,10 @@ from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Iterable, Sequence
 
     from podwire.emulator.host.control.node_messages import Namespace
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -73,19 +76,19 @@ def run(args: argparse.Namespace) -> int:
 
 async def _run(args: argparse.Namespace) -> int:
     path = await node_socket(args, args.node)
-    ip = await _pod_ip(args) if args.pod else ""
+    status = await fetch_status(args)
+    ip = await _pod_ip(args, status) if args.pod else ""
     async with NodeClient(path) as client:
         netns = _netns(args, ip, await client.netns())
         with _open(args.write) as file:
-            return await _capture(client, args, netns, file)
+            return await _capture(client, args, netns, file, machines_of(status))
 
 
-async def _pod_ip(args: argparse.Namespace) -> str:
+async def _pod_ip(args: argparse.Namespace, status: ClusterStatus) -> str:
     """The address of ``--pod``.
 
     Raises UsageError unless the pod runs on the node and has a separate network namespace.
     """
-    status = await fetch_status(args)
     check_api_server(status)
     config = KubeConfig.from_file(status["kubeconfig"])
     async with RestClient(config, user_agent="podwire-capture") as client:
@@ -142,7 +145,25 @@ def _open(name: str) -> contextlib.AbstractContextManager[BinaryIO]:
         raise UsageError(f"{name}: {error.strerror}") from None
 
 
-async def _capture(client: NodeClient, args: argparse.Namespace, netns: str, file: BinaryIO) -> int:
+def wireshark_options(vxlan_ports: Iterable[int], machines: Sequence[ComponentStatus]) -> str:
+    """Return the options with which Wireshark decodes the tunnels, whose ports it does not know.
+
+    ``vxlan_ports`` are emulated ports.  The real ones can differ, and also carry bare IP packets.
+    """
+    protocols = dict.fromkeys(vxlan_ports, "vxlan")
+    for machine in machines:
+        protocols.setdefault(machine.get("vxlan_port", 0), "vxlan")
+        protocols.setdefault(machine.get("carrier_port", 0), "ip")
+    return " ".join(f"-d udp.port=={port},{protocols[port]}" for port in sorted(protocols) if port)
+
+
+async def _capture(
+    client: NodeClient,
+    args: argparse.Namespace,
+    netns: str,
+    file: BinaryIO,
+    machines: Sequence[ComponentStatus],
+) -> int:
     task = asyncio.current_task()
     assert task is not None
     loop = asyncio.get_running_loop()
@@ -168,6 +189,12 @@ async def _capture(client: NodeClient, args: argparse.Namespace, netns: str, fil
                     if args.pod:  # instead of the name of its network namespace
                         where = f"{args.interface} of pod {args.pod}, {args.node}"
                     print(f"capturing on {where}", file=sys.stderr, flush=True)
+                    options = wireshark_options(item.get("vtep_ports", ()), machines)
+                    if options and not args.pod:  # a pod sees no tunnel
+                        print(
+                            f"Wireshark and tshark decode the tunnels with: {options}",
+                            file=sys.stderr,
+                        )
                 packets += item["packets"]
                 dropped, gone = item["dropped"], item.get("gone", False)
     except asyncio.CancelledError:

@@ -123,6 +123,8 @@ class CaptureChunk(TypedDict):
     dropped: int
     # In the first chunk: a description of the interface.
     listening: NotRequired[str]
+    # With it, except from earlier releases: the UDP ports of the namespace's VXLAN devices.
+    vtep_ports: NotRequired[list[int]]
     # In the first chunk of a NIC: the emulated port whose packets it sends as real VXLAN.
     vxlan_port: NotRequired[int]
     # The device was removed; no chunk follows.

@@ -86,6 +86,7 @@ class Observer:
                 "packets": 0,
                 "dropped": 0,
                 "listening": interface,
+                "vtep_ports": list(ns.vtep_ports()),
             }
             if isinstance(nic := ns.devices.get(device), Underlay):
                 first["vxlan_port"] = nic.vxlan_port
