@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.emulator.cli.lifecycle.demo import Demo
-    from podwire.emulator.host.control.routing_state import Route
+    from podwire.emulator.host.control.routing_state import NodeEvent, Route
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.net.wire.dissection.layer import Layer
     from podwire.emulator.testing.captured_packet import CapturedPacket
@@ -183,13 +183,18 @@ async def _gossip(demo: Demo) -> None:
         await _show_sessions(cluster)
         await _show_route(demo, cluster, via=WEB_NODE)
 
-        demo.step(f"Cut the link between {CLIENT_NODE} and {WEB_NODE}, and watch {CLIENT_NODE}")
+        demo.step(
+            f"Cut the link between {CLIENT_NODE} and {WEB_NODE}: probes fail, and routes change"
+        )
         async with contextlib.AsyncExitStack() as faults:
-            async with cluster.node(CLIENT_NODE).events() as events:
+            async with (
+                cluster.node(CLIENT_NODE).events() as near,
+                cluster.node(WEB_NODE).events() as far,
+            ):
                 cut_at = time.time()
                 await faults.enter_async_context(cluster.cut(CLIENT_NODE, WEB_NODE))
                 await _wait_for_routes(cluster, relay=RELAY_NODE)
-            _show(f"{event.at - cut_at:4.1f} s  {event}" for event in events)
+            _show_events({CLIENT_NODE: near, WEB_NODE: far}, cut_at)
             await _show_route(demo, cluster, via=RELAY_NODE)
 
             demo.step(f"The link is still cut, but the request arrives: {RELAY_NODE} relays it")
@@ -199,6 +204,18 @@ async def _gossip(demo: Demo) -> None:
             _show(line for line in trace.text.splitlines() if line)
             is_relayed = trace.delivered and any(hop.node == RELAY_NODE for hop in trace.hops)
             demo.require(is_relayed, f"the trace does not pass {RELAY_NODE}")
+
+
+def _show_events(events: dict[str, list[NodeEvent]], since: float) -> None:
+    """Print the reports and new routes of both ends of a link, since either may notice it first."""
+    timeline = []
+    for node, recorded in events.items():
+        for event in recorded:
+            if event.kind == "note":
+                timeline.append((event.at, event.text))
+            elif (event.kind, event.state) == ("route", "added"):
+                timeline.append((event.at, f"{node} now routes {event.prefix} via {event.via}"))
+    _show(f"{at - since:4.1f} s  {text}" for at, text in sorted(timeline))
 
 
 # -- all networks ---------------------------------------------------------------------------------
