@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
 
-from podwire.emulator.cli.lifecycle import demo
 from podwire.emulator.cli.lifecycle.demo import Demo
+from podwire.emulator.cli.main import main
 
 
 @pytest.fixture
@@ -25,18 +22,7 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
         self.require(not fails, "no answer")
 
     monkeypatch.setattr(Demo, "run", steps)
-    arguments: Any = SimpleNamespace(
-        name="mine",
-        network="flannel",
-        overview=False,
-        keep=keep,
-        tmux=False,
-        show=None,
-        detach=False,
-        nodes=None,
-        racks=None,
-    )
-    return demo.run(arguments)
+    return main(["demo", "--name", "mine", *(["--keep"] if keep else [])])
 
 
 KEPT = "cluster 'mine' keeps running until 'podwire down --name mine'."
