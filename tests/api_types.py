@@ -8,7 +8,17 @@ from __future__ import annotations
 from pathlib import Path
 from typing import assert_type
 
-from podwire import Chaos, Cluster, Completed, Object, Response, SyncCluster, SyncProcess, Trace
+from podwire import (
+    Chaos,
+    Cluster,
+    Completed,
+    Object,
+    Response,
+    Route,
+    SyncCluster,
+    SyncProcess,
+    Trace,
+)
 
 
 def constructors_have_typed_keywords() -> None:
@@ -34,6 +44,14 @@ def blocking_methods_return_the_awaited_results() -> None:
             assert_type(process, SyncProcess)
         with cluster.run(lambda replica: ["echo", replica.name], name="db", replicas=3) as replicas:
             assert_type(replicas, dict[str, SyncProcess])
+
+
+async def until_returns_the_type_that_it_reads(cluster: Cluster, blocking: SyncCluster) -> None:
+    node = cluster.node("node-0")
+    assert_type(await cluster.until(node.routes, lambda found: found[0].via), tuple[Route, ...])
+    assert_type(await cluster.until(lambda: node.routes("::/0")), tuple[Route, ...])
+    assert_type(await cluster.until(lambda: cluster.nodes), tuple[str, ...])
+    assert_type(blocking.until(blocking.node("node-0").routes), tuple[Route, ...])
 
 
 def blocking_methods_reject_wrong_arguments(cluster: SyncCluster) -> None:

@@ -384,6 +384,19 @@ def test_pytest_runs_the_tests_that_the_cluster_can_serve(user: User, tmp_path: 
     assert "cannot be combined with --podwire-explore" in output
 
 
+def test_synchronous_code_reads_and_records_a_nodes_state(user: User) -> None:
+    with SyncCluster.attach(user.name) as cluster:
+        near, far = cluster.node("node-0"), cluster.node("node-1")
+        [subnet] = far.subnets()
+        [route] = cluster.until(lambda: near.routes(subnet.prefix))
+        assert route.via == far.name
+        assert [each.address for each in near.sessions(far.name)] == [far.address]
+        with near.events() as events:
+            for verb in ("add", "del"):
+                cluster.exec(near.name, "ip", "route", verb, "blackhole", "192.0.2.0/24")
+    assert [each.state for each in events if each.prefix == "192.0.2.0/24"] == ["added", "removed"]
+
+
 def test_synchronous_code_attaches_but_virtual_time_does_not(user: User) -> None:
     with SyncCluster.attach(user.name) as cluster:
         cluster.apply(config_map("synchronous"))
