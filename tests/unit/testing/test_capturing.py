@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire import CapturedPacket
 from podwire.emulator.net.wire import ip, pcapng
 from podwire.emulator.testing.captures import capture
 from tests.support.net import bgp_samples
@@ -16,6 +15,8 @@ from tests.support.net.tunnel_samples import NODES, TUNNELS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator
+
+    from podwire import CapturedPacket
 
 
 class Node:
