@@ -57,6 +57,7 @@ RESULTS: Final = (
     podwire.ReachFinding,
     podwire.PolicyChange,
     observed.CapturedPacket,
+    podwire.ProtocolMessage,
     sync.Response,
     topology.Topology,
     topology.Machine,
