@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.harness import Podwire, wait_for
+from tests.support.net import tshark
 from tests.support.net.taps import capture_command, captures, decoded, hops
 
 if TYPE_CHECKING:
@@ -176,6 +177,24 @@ def test_a_nodes_own_request_is_seen_after_masquerade(
     # Both ways over lo: sent, and received.
     seen = decoded(cluster, tmp_path / "lo.pcapng")
     assert seen.count("127.0.0.1 > 127.0.0.1: ICMP echo request") == 2
+
+
+@tshark.needs_tshark
+def test_tshark_decodes_the_tunnel_with_the_printed_options(
+    cluster: Podwire, web: dict[str, dict[str, Any]], tmp_path: Path
+) -> None:
+    file = tmp_path / "eth0.pcapng"
+    command = capture_command(cluster, CLIENT, "eth0", "-w", str(file))
+    with subprocess.Popen(command, env=cluster.env, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stderr.readline().startswith("capturing on")
+            options = process.stderr.readline().partition(" with: ")[2].split()
+            cluster.node(CLIENT, "curl", "-s", f"http://{ip_of(web[SERVER])}/for-tshark")
+            wait_for("the request is captured", lambda: b"/for-tshark" in file.read_bytes())
+        finally:
+            process.terminate()
+            process.communicate(timeout=60)
+    assert "vxlan.vni" in tshark.compare(file.read_bytes(), *options)
 
 
 def test_a_capture_to_stdout_stops_at_the_packet_count(
