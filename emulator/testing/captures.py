@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from typing import TYPE_CHECKING
 
 from podwire.agents import networks
@@ -18,18 +19,30 @@ from podwire.emulator.testing.captured_packet import CapturedPacket, captured
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
 
+    from podwire.agents.pod_network import Network
     from podwire.emulator.host.control.node import NodeClient
+
+
+def network_class(name: str, argument: str | None) -> type[Network] | None:
+    """Return the cluster's pod network, given its name and the test's ``network`` argument.
+
+    The parsers of a network named ``FILE.py:CLASS`` are in that file, which its name never loads.
+    """
+    is_in_file = isinstance(argument, networks.NetworkFile) and not name.endswith(".py")
+    if argument and is_in_file and os.path.exists(argument):
+        return networks.load(argument)
+    return networks.find(name) if name else None
 
 
 @contextlib.asynccontextmanager
 async def capture(
-    client: NodeClient, address: str, device: str, network: str = ""
+    client: NodeClient, address: str, device: str, network: type[Network] | None = None
 ) -> AsyncGenerator[list[CapturedPacket]]:
     """Collect the IP packets at a device of the namespace that has ``address``.
 
-    ``network`` names the pod network, whose messages are decoded; "" if it is unknown.
+    ``network`` is the pod network, whose messages are decoded; None if it is unknown.
     """
-    reader = _Reader(Dissector(cluster_parsers(networks.find(network) if network else None)))
+    reader = _Reader(Dissector(cluster_parsers(network)))
     packets: list[CapturedPacket] = []
     listening, ended = asyncio.Event(), asyncio.Event()
     spaces = await client.netns()

@@ -58,6 +58,7 @@ class ClusterLifecycle:
             self._machines = Processes(self.name, [*to_flags(options), *paths], inline=given.inline)
         else:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
+        self._machines.network_argument = options.network
         fields = given.fields()
         traffic = traffic or fields.get("controlTraffic")
         self._shortcut = ShortcutWarning(is_chosen=traffic in ("emulated", "host"))

@@ -25,7 +25,7 @@ from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
-from podwire.emulator.testing.captures import capture
+from podwire.emulator.testing.captures import capture, network_class
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
 if TYPE_CHECKING:
@@ -61,6 +61,8 @@ class Machines(ABC):
     # Only for an attached cluster, which has other users: this one's ID, and whether it found DNS.
     run_id = ""
     has_dns: bool | None = None
+    # What the test passed as ``network``.  Unlike the name in the status, it can load a file.
+    network_argument: str | None = None
 
     @functools.cached_property
     def listings(self) -> Listings:
@@ -259,7 +261,7 @@ class Machines(ABC):
         else:
             pod = await self.reachable_pod(api, namespace, where)
             node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
-        network = self.initial_status["network"]
+        network = network_class(self.initial_status["network"], self.network_argument)
         async with (
             self.connect(node) as client,
             capture(client, address, interface, network) as packets,
