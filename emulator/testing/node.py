@@ -12,6 +12,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import addresses_of, machines_of
 from podwire.emulator.host.control.routing_state import NodeEvent, RoutingState
 from podwire.emulator.host.sockets.control import DisconnectedError
+from podwire.emulator.testing.backends.machines import not_running
 from podwire.emulator.testing.blocks import Block, check_text
 
 if TYPE_CHECKING:
@@ -111,6 +112,8 @@ class Node:
     @contextlib.asynccontextmanager
     async def _responding(self) -> AsyncGenerator[None]:
         """Name the machine's fault instead of waiting, also if it begins during the block."""
+        if self._cluster._is_stopping:
+            raise not_running()
         await self._machines.check_working(self._name)
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):

@@ -124,3 +124,10 @@ async def test_errors_name_the_fault_or_the_valid_names(podwire_cluster: Cluster
             with pytest.raises(PodwireError, match=rf"node-1.* until the {fault}\(\) fault ends"):
                 await node.routes()
         assert await node.routes()
+
+
+async def test_a_node_of_a_stopped_cluster_reports_that() -> None:
+    async with Cluster(nodes=1, dns=False, time="virtual") as cluster:
+        node = cluster.node("node-0")
+    with pytest.raises(UsageError, match="the cluster is not running"):
+        await node.routes()
