@@ -33,7 +33,7 @@ T = TypeVar("T")
 class SyncMethods:
     def __init__(
         self,
-        file: str | os.PathLike[str] | None = None,
+        file: str | os.PathLike[str] | Mapping[str, Any] | None = None,
         *,
         nodes: int | None = None,
         network: str | os.PathLike[str] | None = None,
@@ -51,6 +51,7 @@ class SyncMethods:
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
         kubernetes: str | os.PathLike[str] | None = None,
+        control_traffic: Literal["auto", "emulated", "host"] | None = None,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
@@ -93,6 +94,18 @@ class SyncMethods:
     def delete(self, name: str, *, namespace: str = "default") -> None:
         """Delete an object and its dependents, without waiting for them to disappear.  See ``Cluster.delete``."""
 
+    @overload
+    def wait(
+        self,
+        name: str,
+        condition: Literal["delete"],
+        *,
+        namespace: str = "default",
+        timeout: float = 30.0,
+    ) -> None:
+        """Wait until an object meets a condition, and return it, or None if it was deleted.  See ``Cluster.wait``."""
+
+    @overload
     def wait(
         self,
         name: str,
@@ -100,7 +113,7 @@ class SyncMethods:
         *,
         namespace: str = "default",
         timeout: float = 30.0,
-    ) -> Object | None:
+    ) -> Object:
         """Wait until an object meets a condition, and return it, or None if it was deleted.  See ``Cluster.wait``."""
 
     def exec(
@@ -110,6 +123,7 @@ class SyncMethods:
         stdin: str = "",
         container: str = "",
         namespace: str = "default",
+        check: bool = False,
     ) -> Completed:
         """Run a command in a pod or on a node, and return its ``Completed`` result.  See ``Cluster.exec``."""
 
