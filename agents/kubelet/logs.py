@@ -84,12 +84,18 @@ class ContainerLog:
             log._size = os.stat(path).st_size
         return log
 
+    def unfinished_line(self, max_bytes: int) -> str:
+        """Return the start of the output that no newline has ended yet."""
+        return b"".join(self._partial.values())[:max_bytes].decode(errors="replace")
+
     def sink(self, stream: str) -> LogSink:
         """A sink for ``stdout`` or ``stderr``."""
         return LogSink(self, stream)
 
     def append(self, stream: str, data: bytes) -> None:
         """Write the complete lines; keep an unfinished one until the rest of it arrives."""
+        if not data:
+            return
         self.appended_at = self._clock.time()
         if data.find(b"\n") == len(data) - 1 >= 0 and not self._partial[stream]:
             self._write(f"{stamp(self.appended_at)} {stream} F ".encode() + data)

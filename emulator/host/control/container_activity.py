@@ -38,5 +38,7 @@ class ContainerActivity(TypedDict):
     last_line_age_s: float
     # Of any output, also an indented or unfinished line; nodes of 0.5.0 do not report it.
     output_age_s: NotRequired[float]
+    # The start of the output after the last newline; also missing in 0.5.0.
+    unfinished_line: NotRequired[str]
     # Newest first.
     failed_calls: list[FailedCall]

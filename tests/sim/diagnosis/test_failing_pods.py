@@ -88,7 +88,7 @@ async def test_incidental_calls_and_long_work_are_not_blamed(podwire_cluster: Cl
         [
             *app("crash", rf"""{report}; printf 'bad "MODE"\033[2J%0999d\n' 0; exit 1"""),
             *app("probe", f"({until(report)}) & {SERVE}", readinessProbe=wrong_probe),
-            *app("slow", init="nslookup peers; echo migrating; sleep 999"),
+            *app("slow", init="nslookup peers; echo migrating; until false; do sleep 9; done"),
             peers,
             *app("busy", init="for step in $(seq 20); do printf .; sleep 30; done"),
             *app("patient", init=until("nc -z -w 1 busy 80")),

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 # The newest ones of each container.
 MAX_FAILED_CALLS: Final = 8
+# Enough for the words before a row of dots.
+MAX_UNFINISHED_BYTES: Final = 200
 # A run may take this much longer than the previous one, and still end in the same way.
 RUN_TOLERANCE_S: Final = 5.0
 # A longer run has not failed in its start.
@@ -51,6 +53,7 @@ def container_activities(services: Services, now: float) -> list[ContainerActivi
                     "last_line": line,
                     "last_line_age_s": now - written_at,
                     "output_age_s": now - (log.appended_at if log else 0.0),
+                    "unfinished_line": log.unfinished_line(MAX_UNFINISHED_BYTES) if log else "",
                     "failed_calls": calls[:MAX_FAILED_CALLS],
                 }
             )

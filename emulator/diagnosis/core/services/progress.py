@@ -24,8 +24,9 @@ if TYPE_CHECKING:
 MAX_START_S: Final = 120.0
 # What retry loops print.  One that waits for a file or an HTTP status has no failed call.
 _RETRYING: Final = re.compile(
-    r"\b(a?wait(ing)?|retry(ing)?|attempt|again|sleeping|unavailable|unreachable|refused|denied"
-    r"|not (yet|ready|found|available|up)|no such|cannot|can't|could not|unable to|timed out"
+    r"\b((?<!please )a?wait(ing)?|retry(ing)?|attempt|again|sleeping|polling|yet|missing"
+    r"|unavailable|unreachable|refused|denied"
+    r"|not (ready|found|available|up)|no such|cannot|can't|could not|unable to|timed out"
     r"|(?<!\d )(error|failed)(?![:=] ?0\b)|100% packet loss)\b",
     re.IGNORECASE,
 )
@@ -41,7 +42,9 @@ def is_working(pod: Object, evidence: Evidence) -> bool:
         return False
     if container.get("output_age_s", container["last_line_age_s"]) > MAX_START_S:
         return False
-    is_line_recent = container["last_line_age_s"] <= MAX_START_S
-    if is_line_recent and _RETRYING.search(container["last_line"]):
+    # A row of dots continues whatever the last words announced.
+    unfinished = container.get("unfinished_line", "")
+    last_words = unfinished if any(map(str.isalpha, unfinished)) else container["last_line"]
+    if _RETRYING.search(last_words):
         return False
     return not any(map(persists, failed_calls(pod, evidence)))

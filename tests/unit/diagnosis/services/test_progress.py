@@ -56,12 +56,19 @@ def test_only_recent_output_is_progress() -> None:
         ("copied 70 files, 0 failed", NOTE),
         ("ok=70 failed=0", NOTE),
         ("12:00:07 Waiting for the lock", STUCK),
+        ("no config yet", STUCK),
         ("ls: /data/done: No such file or directory", STUCK),
         ("wget: server returned error: HTTP/1.1 500", STUCK),
     ],
 )
 def test_the_output_of_a_retry_loop_is_no_progress(line: str, expected: object) -> None:
     assert verdicts(last_line=line) == expected
+
+
+def test_dots_continue_the_last_words() -> None:
+    assert verdicts(unfinished_line="Waiting for config....") == STUCK
+    assert verdicts(last_line="Waiting for config", unfinished_line="....") == STUCK
+    assert verdicts(last_line="Waiting for config", unfinished_line="Copying....") == NOTE
 
 
 def test_a_failed_call_counts_only_while_it_is_repeated() -> None:
