@@ -13,7 +13,7 @@ from podwire.emulator.kube.client.errors import ApiError
 
 @pytest.mark.parametrize(("status", "waits_s"), [(403, [0.5, 1.0]), (500, [10.0, 10.0])])
 async def test_a_forbidden_volume_is_retried_like_a_failed_mount(status, waits_s, monkeypatch):
-    monkeypatch.setattr(pod_sandbox, "complaint_of", lambda plugin: None)
+    monkeypatch.setattr(pod_sandbox, "complaint_of", lambda plugin, config: None)
     node = Mock()
     node.role.clock.time.return_value = 100.0
     node.role.rng.getrandbits.return_value = 1
