@@ -44,7 +44,7 @@ async def _packets(network: str) -> list[tuple[str, bytes]]:
         await cluster.wait("deployment/web", timeout=200)
         for _ in range(3):
             await cluster.exec("deployment/web", "curl", "-sm5", "web")
-        await asyncio.sleep(5)
+        await asyncio.sleep(30)
     return [(f"{packet.at:.6f}", packet.data) for packet in packets]
 
 
