@@ -272,7 +272,7 @@ class ApiServer:
 
                 self._only_get(request)
                 reads_all = self._gate is None or self._gate.may(user, _GET_ANYTHING)[0]
-                return await live_map.serve(request, self._map_frames, shows_changes=reads_all)
+                return await live_map.serve(request, self._map_frames, reads_all=reads_all)
             case _ if request.path == JOURNAL_PATH and self._serve_journal is not None:
                 return await self._serve_journal(request, user)
             case ["api", version, *rest]:

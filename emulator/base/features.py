@@ -54,6 +54,7 @@ FEATURES: Final = {
         "emulator.map.core.probe.legs",
         "emulator.map.core.probe.overlay",
         "emulator.map.core.probe.report",
+        "emulator.map.packets",
         "emulator.map.poller",
         "emulator.map.protocol",
     ),

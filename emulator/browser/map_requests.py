@@ -2,7 +2,8 @@
 
 Looking at the map must not change a run.  Its streams therefore run on the ``observer``'s loop.
 Only the watch of the API's objects needs the simulated network, so that runs whether or not anyone
-looks.  Actions and probes send packets or change the cluster, and are inputs.
+looks.  Actions and probes send packets or change the cluster, and are inputs.  So are the start
+and the end of a capture, which disables the flow cache of a machine and so changes its packets.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ _INPUTS: Final = {"/podwire/actions": Kind.ACTION, "/podwire/probes": Kind.PROBE
 
 def input_of(request: dict[str, Any]) -> Input | None:
     """Return the input that a request stands for, unless it only reads."""
-    kind = _INPUTS.get(request["path"].partition("?")[0])
+    path, _, query = request["path"].partition("?")
+    if (request["method"], path) == ("GET", MAP_PATH) and "packets" in parse_qs(query):
+        return Input(Kind.CAPTURE, query)
+    kind = _INPUTS.get(path)
     return Input(kind, request.get("body") or "") if kind and request["method"] == "POST" else None
 
 
@@ -76,6 +80,11 @@ class MapRequests:
         if respond is not None:
             _send_document(respond, status, document)
             respond("end")
+
+    async def capture(self, entry: Input, respond: Respond | None) -> None:
+        """Stream packets in the simulation until cancelled; a replay discards them."""
+        request = {"method": "GET", "path": f"{MAP_PATH}?{entry.text}"}
+        await self.serve(request, respond or (lambda *_, **__: None))
 
     async def serve(self, request: dict[str, Any], respond: Respond) -> None:
         """Send the ``response`` to a request that only reads, and its ``chunk``s."""

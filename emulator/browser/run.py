@@ -94,7 +94,7 @@ class Run:
         # The times of the last input that was scheduled, and of the last that took effect.
         self._scheduled_ms = self._applied_ms = 0
         self._unapplied = 0
-        # The shells by their terminal, and the check and the skip in progress by their kind.
+        # The shells by their terminal, and the check, skip and capture in progress by their kind.
         self._tasks: dict[int | Kind, asyncio.Task[None]] = {}
         self._editor_lock = asyncio.Lock()
         self._edited: asyncio.Future[str | None] | None = None
@@ -112,6 +112,11 @@ class Run:
         """Whether the cluster is ready, and has passed the end of the log that it began with."""
         elapsed_ms = self.elapsed_ms
         return elapsed_ms is not None and elapsed_ms > self._log.end.at_ms and not self._unapplied
+
+    @property
+    def is_capturing(self) -> bool:
+        """Whether the map has begun a capture, and not ended it; there is at most one."""
+        return Kind.CAPTURE in self._tasks
 
     def submit(self, entry: Input, respond: Respond | None = None) -> None:
         """Apply an input as soon as possible.  ``respond`` gets the response to one of the map."""
@@ -209,6 +214,10 @@ class Run:
                     self._edited.set_result(entry.text if entry.kind is Kind.SAVE else None)
             case Kind.ACTION | Kind.PROBE:
                 self._group.create_task(self.map.perform(entry, respond), name="run.map.input")
+            case Kind.CAPTURE:
+                self._begin_capture(entry, respond)
+            case Kind.END_OF_CAPTURE:
+                self._end_capture()
             case Kind.CHECK:
                 self._start(Kind.CHECK, self._check)
             case Kind.SKIP:
@@ -223,6 +232,16 @@ class Run:
         """Run ``work``, unless it is running already."""
         if key not in self._tasks or self._tasks[key].done():
             self._tasks[key] = self._group.create_task(work(), name=f"run.{key}")
+
+    def _begin_capture(self, entry: Input, respond: Respond | None) -> None:
+        self._end_capture()
+        self._start(Kind.CAPTURE, lambda: self.map.capture(entry, respond))
+        # Also in a replay, because the CPU budget counts callbacks.
+        self._tasks[Kind.CAPTURE].add_done_callback(lambda _: respond and respond("end"))
+
+    def _end_capture(self) -> None:
+        if self.is_capturing:
+            self._tasks.pop(Kind.CAPTURE).cancel()
 
     def _open_terminal(self, number: int) -> None:
         if number in self.terminals:

@@ -54,6 +54,8 @@ class Workspace:
         self._consoles: dict[int, Console] = {}
         self._columns = 80
         self._streams: dict[int, asyncio.Task[None]] = {}
+        # The ID of the request for packets.
+        self._capture_id: int | None = None
         # What the page has sent before the cluster is ready.
         self._early: list[dict[str, Any]] = []
         # The events of the replay or of the current slice; each is the effect of an input.
@@ -165,6 +167,8 @@ class Workspace:
         self._send("log", log=log_to_json(log), canUndo=any(map(can_undo, log.inputs)))
         if divergence := recorder.divergence(self._origin):
             self._send("diverged", text=divergence)
+        if self._run.is_capturing:  # for a page that is gone
+            self._run.submit(Input(Kind.END_OF_CAPTURE))
         for message in self._early:
             self.receive(message)
         self._early = []
@@ -197,6 +201,8 @@ class Workspace:
                 self._run.submit(Input(Kind.CANCEL) if text is None else Input(Kind.SAVE, text))
             case "request":
                 self._request(message)
+            case "cancel" if message["id"] == self._capture_id:
+                self._run.submit(Input(Kind.END_OF_CAPTURE))
             case "cancel":
                 if stream := self._streams.get(message["id"]):
                     stream.cancel()
@@ -210,6 +216,8 @@ class Workspace:
         number = message["id"]
         send = functools.partial(self._send, id=number)
         if entry := input_of(message):
+            if entry.kind is Kind.CAPTURE:
+                self._capture_id = number
             self._run.submit(entry, send)
             return
         if len(self._streams) >= MAX_STREAMS:

@@ -22,9 +22,10 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
-    from podwire.emulator.map import protocol
+    from podwire.emulator.map import packets, protocol
     from podwire.emulator.map.core.snapshot import View
 else:
+    packets = features.deferred("emulator.map.packets")
     protocol = features.deferred("emulator.map.protocol")
 
 # Until a separately started control plane has written the kubeconfig; every request fails.
@@ -46,10 +47,13 @@ class FrameSource:
     ) -> None:
         self.cluster = cluster
         self.live = LiveMap(api, status, transport, can_act=can_act, clock=clock)
+        self._packet_inputs = status, transport
         self._protocol_inputs = status, transport, clock
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
         """Return the frames of the view that a URL's query selects; raises UsageError."""
+        if "packets" in query:
+            return packets.PacketStream(*self._packet_inputs, query).lines()
         if "protocol" in query:
             if len(query) > 1:
                 raise UsageError("protocol cannot be combined with other parameters")

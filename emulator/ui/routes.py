@@ -48,7 +48,7 @@ class MapRoutes:
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
         """Return the frames that a URL's query selects, with the path of its probe."""
-        if "protocol" in query:
+        if "protocol" in query or "packets" in query:
             return self._source.frames(query)
         view = view_of(query)
         (probe,), (step,) = (query.get(name, ("",)) for name in ("probe", "step"))

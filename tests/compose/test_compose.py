@@ -233,6 +233,13 @@ def test_the_map_cuts_probes_and_heals(project: Project) -> None:
     assert ui.ask("POST", "/podwire/actions", {"verb": "heal", "targets": [*NODES]})[0] == 200
     wait_until("the probe is delivered", is_delivered)
 
+    with ui.open("GET", "/podwire/map?packets=kube-0&peer=kube-1&timeoutSeconds=60") as stream:
+        lines = (json.loads(line) for line in stream if line.strip())
+        assert any("header" in line for line in lines)
+        assert is_delivered()
+        packets = (packet for line in lines for packet in line.get("packets", ()))
+        assert any(packet["layers"][0]["protocol"] == "Real UDP" for packet in packets)
+
 
 @pytest.mark.thorough("impair", "hang")
 @pytest.mark.usefixtures("healed")

@@ -12,7 +12,7 @@ import orjson
 from podwire.agents.apiserver.dashboard.topology import duration_s
 from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.kube.apimachinery.status import unavailable
+from podwire.emulator.kube.apimachinery.status import StatusError, unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping
@@ -30,16 +30,20 @@ HEARTBEAT_S: Final = 2.0
 
 
 async def serve(
-    request: Request, subscribe: MapFrames, *, shows_changes: bool = True
+    request: Request, subscribe: MapFrames, *, reads_all: bool = True
 ) -> web.StreamResponse:
     """Stream frames for at most ``timeoutSeconds``; raises UsageError for a bad query.
 
-    The journal's changes name objects of any kind, so not every viewer may see them.
+    The journal's changes name objects of any kind, and packets can contain any secret.  Both are
+    only for a viewer who ``reads_all`` resources.
     """
     timeout_s = duration_s(request)
     query = parse_qs(request.connection.rel_url.raw_query_string, keep_blank_values=True)
     query.pop("timeoutSeconds", None)
-    source = subscribe(query) if shows_changes else without_changes(subscribe(query))
+    if "packets" in query and not reads_all:
+        why = "packets contain payloads, so capturing them requires permission to get all resources"
+        raise StatusError(403, "Forbidden", why)
+    source = subscribe(query) if reads_all else without_changes(subscribe(query))
     async with contextlib.aclosing(source) as frames:
         try:
             first = await anext(frames)

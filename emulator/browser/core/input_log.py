@@ -35,6 +35,9 @@ class Kind(enum.StrEnum):
     # On the map; the text is the body of the request.
     ACTION = "action"
     PROBE = "probe"
+    # The map's packet list; the text is the query of its stream.
+    CAPTURE = "capture"
+    END_OF_CAPTURE = "end-of-capture"
     # The page's buttons.
     CHECK = "check"
     SKIP = "skip"
@@ -43,7 +46,7 @@ class Kind(enum.StrEnum):
 
 
 LINES: Final = frozenset((Kind.COMMAND, Kind.LINE))
-WITH_TEXT: Final = LINES | {Kind.SAVE, Kind.ACTION, Kind.PROBE}
+WITH_TEXT: Final = LINES | {Kind.SAVE, Kind.ACTION, Kind.PROBE, Kind.CAPTURE}
 _UNDONE: Final = frozenset((Kind.COMMAND, Kind.ACTION, Kind.SKIP))
 
 

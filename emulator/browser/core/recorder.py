@@ -27,6 +27,8 @@ _NAMES: Final = {
     Kind.CLOSE: "Close terminal",
     Kind.SAVE: "Save in the editor",
     Kind.CANCEL: "Cancel in the editor",
+    Kind.CAPTURE: "Capture packets on the map",
+    Kind.END_OF_CAPTURE: "Stop capturing",
     Kind.CHECK: "Check",
     Kind.SKIP: "Skip a minute",
     Kind.HINT: "Hint",

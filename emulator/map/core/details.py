@@ -22,6 +22,7 @@ from podwire.emulator.kube.gateway.tracing import describe_match
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import INGRESS_CONTROLLER, finding_key, title_of
 from podwire.emulator.map.core.link_facts import device_state, nic_state, properties
+from podwire.emulator.map.core.packets.points import capture_points
 from podwire.emulator.map.core.scene.entrances import Entrance, backend_key, entrances
 from podwire.emulator.map.core.scene.states import is_marked_ready
 from podwire.emulator.map.core.snapshot import root_namespace
@@ -68,6 +69,7 @@ def details(snapshot: Snapshot, selected: str, members: Collection[str] = ()) ->
         "title": description.title,
         "tables": [table for table in tables if table["rows"]],
         "actions": list(description.actions),
+        "capture_points": capture_points(snapshot.evidence, selected),
     }
 
 

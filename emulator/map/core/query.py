@@ -26,7 +26,7 @@ _PARAMETERS: Final = (
 
 def parse_view(query: Mapping[str, Sequence[str]]) -> View:
     """Return the view that a parsed query asks for; raises ValueError if it is invalid."""
-    given = _single_values(query)
+    given = single_values(query, _PARAMETERS)
     return View(
         layers=_parse_layers(given.get("layers")),
         namespace=given.get("namespace", ""),
@@ -37,12 +37,12 @@ def parse_view(query: Mapping[str, Sequence[str]]) -> View:
     )
 
 
-def _single_values(query: Mapping[str, Sequence[str]]) -> dict[str, str]:
+def single_values(query: Mapping[str, Sequence[str]], known: Sequence[str]) -> dict[str, str]:
     """Validate the parameters of a query, and return the one value of each."""
     given = {}
     for name, values in query.items():
-        if name not in _PARAMETERS:
-            raise ValueError(f"unknown parameter {name!r}; use {', '.join(_PARAMETERS)}")
+        if name not in known:
+            raise ValueError(f"unknown parameter {name!r}; use {', '.join(known)}")
         if len(values) != 1:
             raise ValueError(f"the parameter {name} must be given once")
         if len(values[0]) > MAX_VALUE_LENGTH:

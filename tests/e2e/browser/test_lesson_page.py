@@ -106,6 +106,10 @@ async def begin_overlay(page: Page) -> None:
     # The open panel leaves the picture less room, but its text keeps its size.
     await page.until(f"{FITS_PANE} && {SMALLEST_TEXT_PX} >= 12")
     assert "HARDENING" not in await page.evaluate(f"{MAP}.body.textContent")
+    await press_on_map(page, "#tab-packets")
+    await press_on_map(page, ".packet-list [role=rowgroup] > :first-child")
+    # In a browser, no real datagram carries the frame.
+    assert await on_map(page, ".packet-layers b", ".textContent") == ["Ethernet"]
     await press_on_map(page, "#tab-status")
     await press_on_map(page, "#panel-status .cover button")
     await on_map(page, ".picture [data-finding]")

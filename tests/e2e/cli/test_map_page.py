@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
+from podwire.emulator.net.wire import pcapng
 from tests.support.browser import CHROMIUM, browser
 from tests.support.map_geometry import AREA
 from tests.support.ui import running_ui
@@ -133,6 +134,53 @@ async def test_the_picture_has_the_area_that_the_geometry_checker_assumes(page: 
     assert (hidden_width, hidden_height) == (0, 0)
 
 
+async def test_the_packets_of_a_link_are_listed_opened_and_saved(
+    page: Page, cluster: Podwire, tmp_path: Path
+) -> None:
+    nodes = {node["name"]: node for node in cluster.status()["nodes"]}
+    web = next(pod for pod in cluster.get("pods")["items"] if pod["spec"]["nodeName"] != "node-0")
+    far = web["spec"]["nodeName"]
+    await open_view(page, f"#/network?selected=link/node-0/{far}&tab=packets")
+    await page.until(found("#capture-state.good"))
+    cluster.kubectl("exec", "client", "--", "curl", "-s", "-A", HOSTILE, web["status"]["podIP"])
+    await page.until(f"{found('.packet-list')}.textContent.includes('200 OK')")
+    await page.evaluate(f"Object.assign({found('#packet-filter')}, {{value: 'HTTP'}}).onchange()")
+    assert await texts(page, ".packet-list b") == ["HTTP", "HTTP"]
+
+    await page.click(".packet-list [role=rowgroup] > :first-child")
+    outer = ["Real UDP", "Ethernet", "IPv4", "UDP", "VXLAN"]
+    assert await texts(page, ".packet-layers b") == [*outer, "Ethernet", "IPv4", "TCP", "HTTP"]
+    receiver = f"{nodes[far]['underlay']}:{nodes[far]['vxlan_port']}"
+    await page.shows(f"{nodes['node-0']['underlay']} > {receiver}", HOSTILE)
+    await page.click(".packet-layers b", "VXLAN")
+    assert "".join(await texts(page, ".hex mark")) == "0800000000000100"
+
+    saved = await page.download("#save-packets", tmp_path)
+    _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
+    assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
+
+    def is_captured() -> bool:
+        return "promiscuity 1" in cluster.node("node-0", "ip", "-d", "link", "show", "cni0").out
+
+    await page.click(f"{item('machine/node-0')} [data-interface=cni0]")
+    await until(is_captured)
+    await page.click("#tab-status")
+    await until(lambda: not is_captured())
+
+
+async def test_a_full_packet_list_discards_what_the_filter_hides(page: Page) -> None:
+    counts = await page.evaluate("""import("./model/packets.js").then(({ Capture }) => {
+      const capture = Object.assign(new Capture(), { filter: "BGP" });
+      const add = (count, packet) => capture.add({ packets: Array(count).fill(packet) });
+      add(1, { protocols: ["BGP"] });
+      add(1200, { protocols: ["TCP"] });
+      const counts = [capture.packets.length, capture.discarded];
+      add(20, { protocols: ["TCP"], block: "A".repeat(1e6) });
+      return [...counts, capture.packets.length, capture.listed.length];
+    })""")
+    assert counts == [1000, 201, 16, 1]
+
+
 @pytest.mark.thorough("route", "forwarding", "tunnel")
 @pytest.mark.parametrize(
     ("fault", "repair"),
@@ -239,6 +287,9 @@ async def test_the_keyboard_reaches_everything(page: Page) -> None:
     for key in await page.evaluate(keys):
         await page.press("Tab")
         assert await page.evaluate(FOCUSED_KEY) == key
+    for view in ("cluster", "protocol"):
+        await page.press("Tab")
+        assert await page.evaluate("document.activeElement.dataset.view") == view
     for control in ("step-back", "pause", "step-forward", "speed", "position", "go-live", "save"):
         await page.press("Tab")
         assert await page.evaluate("document.activeElement.id") == control
@@ -292,7 +343,8 @@ async def test_the_theme_can_differ_from_the_system_s(page: Page) -> None:
 
 
 async def test_the_stream_is_open_only_while_the_map_is_visible(page: Page) -> None:
-    for is_hidden, count in (("true", 0), ("false", 1)):
+    # One stream has the frames, and one the protocol's events.
+    for is_hidden, count in (("true", 0), ("false", 2)):
         await page.evaluate(f"""
           Object.defineProperty(document, "hidden", {{ value: {is_hidden}, configurable: true }});
           document.dispatchEvent(new Event("visibilitychange"))""")
@@ -371,8 +423,8 @@ async def test_clicks_on_the_map_choose_the_ends_of_a_probe(page: Page, cluster:
     await page.click(f"{item('machine/node-1')} text", "node-1")
     await page.shows(f"podwire trace --name {cluster.name} client node-1")
     assert await query(page) == {"tab": "probe"}
-    # This cluster has one IP family, and its network has no Protocol view.
-    assert await page.evaluate(f"{found('#probe-family')}.hidden && !{found('#views')}")
+    # This cluster has one IP family.
+    assert await page.evaluate(f"{found('#probe-family')}.hidden")
 
 
 def traced(cluster: Podwire, *arguments: str) -> Any:

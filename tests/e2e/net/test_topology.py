@@ -73,6 +73,10 @@ def test_the_stream_needs_permission_to_watch_nodes_and_pods(cluster: Podwire) -
         cluster.kubectl(*role)
         cluster.kubectl(*binding, "--user=bob")
     assert json.loads(read().out) == {"type": "Snapshot", "topology": cluster.status()["topology"]}
+    # Packets reveal more than the map does.
+    packets = f"{MAP}&packets=node-0"
+    assert "requires permission to get all resources" in read(packets).err
+    assert cluster.kubectl("get", "--raw", packets).out.startswith('{"header":')
 
 
 def test_changes_are_published_and_survive_a_restart(cluster: Podwire, tmp_path: Path) -> None:

@@ -66,6 +66,26 @@ def test_reload_restores_terminals_hints_results_and_the_editor(page: Page) -> N
     assert not page.of("diverged")
 
 
+def test_a_capture_on_the_map_is_replayed_and_ends_with_its_page(page: Page) -> None:
+    def until_captures(count: int) -> None:
+        page.run(f"until ip -d link show eth0 | grep 'promiscuity {count}'; do sleep 0.1; done")
+
+    page.start(network=networks.DEFAULT)
+    stream = page.open("/podwire/map?packets=node-0&peer=node-1")
+    until_captures(1)
+    page.run("ping -c 1 node-1")
+    page.until(lambda: "echo reply" in str(page.documents(stream)))
+    assert "Real UDP" not in str(page.documents(stream))
+    page.send("cancel", id=stream)
+    page.until(lambda: page.of("end", id=stream))
+    until_captures(0)
+
+    page.open("/podwire/map?packets=node-0")
+    reloaded(page, network=networks.DEFAULT)
+    assert not page.of("diverged")
+    until_captures(0)
+
+
 def test_undo_returns_to_before_the_last_command(page: Page) -> None:
     page.start(network=networks.DEFAULT)
     page.type("kubectl create configmap kept\r")

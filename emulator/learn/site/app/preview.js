@@ -14,6 +14,8 @@ const NAMES = {
   cancel: "Cancel in the editor",
   action: "Action on the map",
   probe: "Probe on the map",
+  capture: "Capture packets on the map",
+  "end-of-capture": "Stop capturing",
   check: "Check",
   skip: "Skip a minute",
   hint: "Hint",

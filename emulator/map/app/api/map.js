@@ -1,4 +1,4 @@
-// The streams of the map's frames and of the protocol's events, and the actions on the map.
+// The streams of the map's frames, protocol events and packets, and the actions on the map.
 
 import { ApiError, brokenOff, request } from "./client.js";
 import { Pause } from "./pause.js";
@@ -14,30 +14,35 @@ export class MapStream {
   #signal;
   #onFrame;
   #onError;
+  #runsWhileHidden;
 
   /**
    * @param {AbortSignal} signal Closes the stream permanently.
    * @param {(line: any) => void} onFrame Receives each frame, or each line of events.
    * @param {(error: ApiError | null) => void} onError The last frame is no longer current; the
    *   error is null if that is because the tab is hidden.
+   * @param {{runsWhileHidden?: boolean}} [options]
    */
-  constructor(signal, onFrame, onError) {
+  constructor(signal, onFrame, onError, { runsWhileHidden = false } = {}) {
+    this.#runsWhileHidden = runsWhileHidden;
     this.#signal = signal;
     this.#onFrame = onFrame;
     this.#onError = onError;
     signal.addEventListener("abort", () => this.#stop.abort());
-    document.addEventListener("visibilitychange", () => this.reopen(), { signal });
+    if (!runsWhileHidden)
+      document.addEventListener("visibilitychange", () => this.reopen(), { signal });
   }
 
   get isShowing() {
     return this.#query !== "";
   }
 
-  /** Switches to the view with this query. */
+  /** Switches to the view with this query, or with "" to none; returns whether it is another. */
   show(query) {
-    if (query === this.#query) return;
+    if (query === this.#query) return false;
     this.#query = query;
     this.reopen();
+    return true;
   }
 
   /** Starts the stream again, which then repeats the present state. */
@@ -45,7 +50,7 @@ export class MapStream {
     this.#stop.abort();
     if (this.#signal.aborted || !this.isShowing) return;
     this.#stop = new AbortController();
-    if (document.hidden) this.#onError(null);
+    if (document.hidden && !this.#runsWhileHidden) this.#onError(null);
     else this.#run(`podwire/map?${this.#query}`, this.#stop.signal);
   }
 

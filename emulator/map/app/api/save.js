@@ -44,7 +44,15 @@ export function prepareSaving() {
 export async function save(name, content) {
   const { modules, styles } = await prepareSaving();
   const html = await replayDocument(modules, styles, content);
-  const href = URL.createObjectURL(new Blob([html], { type: "text/html" }));
+  download(name, new Blob([html], { type: "text/html" }));
+}
+
+/**
+ * @param {string} name
+ * @param {Blob} content
+ */
+export function download(name, content) {
+  const href = URL.createObjectURL(content);
   Object.assign(document.createElement("a"), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), KEEP_URL_MS);
 }

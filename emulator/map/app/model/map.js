@@ -6,6 +6,7 @@
  *   key: string}} Finding
  * @typedef {{key: string, label: string}} Endpoint
  * @typedef {{title: string, columns: string[], rows: string[][]}} DetailTable
+ * @typedef {{name: string, label: string, query: string}} CapturePoint
  *
  * @typedef {object} Flow
  * @property {string} client
@@ -33,7 +34,8 @@
  * @property {{text: string, key: string, expires_at: number}[]} timers
  * @property {Flow[]} flows
  * @property {{sources: Endpoint[], targets: Endpoint[]}} endpoints
- * @property {{key: string, title: string, tables: DetailTable[], actions: Action[]} | null} details
+ * @property {{key: string, title: string, tables: DetailTable[], actions: Action[],
+ *   capture_points?: CapturePoint[]} | null} details
  * @property {{text: string, action: Action}[]} faults
  * @property {boolean} can_act
  * @property {string} cluster

@@ -11,6 +11,7 @@ import { h, setText } from "../view/elements.js";
 import { chosenNamespace, currentRoute } from "../view/links.js";
 import { MapView } from "../view/network/map-view.js";
 import { outcomeView } from "../view/network/outcome.js";
+import { PacketsPanel } from "../view/packets/panel.js";
 import { probePanel } from "../view/probe.js";
 
 const NOT_FOUND = 404;
@@ -35,14 +36,16 @@ export class MapPage {
   #isActing = false;
   // How far the server's clock is ahead of the browser's.
   #clockOffsetS = -Infinity;
-  // The area for which the picture is laid out; "" for that of a whole window.
+  // The picture's area, once it is measured.
   #size = "";
+  #fitsPane;
   #hidesCauses;
 
   #player = new Player(recorder.history, true);
   #outcome = outcomeView();
   #announcer = h("p", { class: "unseen", id: "announcer", "aria-live": "polite" });
   #probe;
+  #packets;
   #view;
   #frames;
   #events;
@@ -54,13 +57,16 @@ export class MapPage {
    * @param {boolean} [options.hidesCauses] Whether only symptoms are shown, until the user asks.
    */
   constructor(signal, { fitsPane = false, hidesCauses = false } = {}) {
+    this.#fitsPane = fitsPane;
     this.#hidesCauses = hidesCauses;
     // A selection would dim the probe's path, which only the picture of the cluster shows.
     const show = (changes) =>
       this.#view.change(changes.probe ? { ...changes, selected: "", view: "" } : changes);
     this.#probe = probePanel({ signal, show });
+    this.#packets = new PacketsPanel(signal, (at) => this.#view.change({ at }));
     this.#view = new MapView(this.#player, signal, {
       probe: this.#probe,
+      packets: this.#packets,
       outcome: this.#outcome.element,
       health: () => this.#health(),
       actor: () => (this.#interruption || this.#isActing ? null : (action) => this.#act(action)),
@@ -88,7 +94,7 @@ export class MapPage {
       recorder.interruptFrames();
       recorder.interruptEvents();
     });
-    if (fitsPane) this.#followSize(signal);
+    this.#followSize(signal);
     this.#view.change({});
   }
 
@@ -112,7 +118,9 @@ export class MapPage {
   #follow() {
     const { query } = currentRoute();
     const namespace = chosenNamespace();
-    const ofPage = { size: this.#size, causes: this.#hidesCauses ? "hidden" : "" };
+    // The list of packets takes half of the window, for which the picture is otherwise laid out.
+    const size = this.#fitsPane || query.tab === "packets" ? this.#size : "";
+    const ofPage = { size, causes: this.#hidesCauses ? "hidden" : "" };
     this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace, ofPage));
     if (!this.#frame?.protocol) return;
     const { ring } = recorder.history.stateAt(this.#player.time);

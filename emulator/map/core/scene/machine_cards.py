@@ -316,6 +316,7 @@ def _parts(card: str, pods: Sequence[Pod], layout: Layout, *, has_veths: bool) -
             rect(box, style="", radius=12 if role == "daemon" else 4),
             text(label, box.cx, box.cy, style="middle", width=box.w - 2),
             class_=f"device {style}",
+            data_interface=name if name and role != "daemon" else None,
         )
 
 

@@ -7,6 +7,7 @@ import {
   hidesCauses,
   layersOf,
   linkKey,
+  nameOf,
   toggledLayers,
 } from "../../model/map.js";
 import { h, isShortcut, setText } from "../elements.js";
@@ -25,6 +26,7 @@ import { toolbarView } from "./toolbar.js";
 /**
  * @typedef {object} Cluster The connection to a running cluster, which a saved replay lacks.
  * @property {ReturnType<import("../probe.js").probePanel>} probe
+ * @property {{element: HTMLElement, update: Function}} packets
  * @property {HTMLElement} outcome
  * @property {() => {connection: import("./toolbar.js").Connection, warning: string}} health
  * @property {() => ((action: import("../../model/map.js").Action) => void) | null} actor
@@ -82,6 +84,7 @@ export class MapView {
       onSave: cluster?.save,
     });
     const probe = cluster && h("div", {}, this.#probeCover, cluster.probe.element);
+    const packets = cluster?.packets.element;
     this.#tabs = tabsView(
       [
         { name: "events", title: "Events", content: this.#protocol.narration },
@@ -89,6 +92,7 @@ export class MapView {
         { name: "flows", title: "Flows", content: this.#flows },
         { name: "details", title: "Details", content: this.#details },
         ...(probe ? [{ name: "probe", title: "Probe", content: probe }] : []),
+        ...(packets ? [{ name: "packets", title: "Packets", content: packets }] : []),
       ],
       (tab) => this.change({ tab }),
     );
@@ -145,14 +149,19 @@ export class MapView {
   }
 
   /** Handles a click or Enter on the picture or the ring. */
-  #choose(key, { type, shiftKey }) {
+  #choose(key, { type, shiftKey, target }) {
     const { opened, selected = "", tab } = currentRoute().query;
     const { isLive, view } = this.#player;
     const chosen = (shiftKey && linkKey(selected, key)) || key;
     if (key.startsWith("group/") && isLive) this.change({ opened: key === opened ? "" : key });
     else if (!key) this.change({ selected: "", tab: tab === "details" ? "" : tab });
     else if (tab === "probe" && this.#cluster) this.#cluster.probe.pick(key);
-    else if (view === "protocol") this.change({ selected: chosen === selected ? "" : chosen });
+    else if (tab === "packets" && this.#cluster) {
+      const device = target.closest("[data-interface]")?.dataset.interface;
+      // The interfaces of a new selection come with the next frame.
+      this.#player.goLive();
+      this.change({ selected: chosen, at: device ? `${nameOf(key)} ${device}` : "" });
+    } else if (view === "protocol") this.change({ selected: chosen === selected ? "" : chosen });
     else {
       this.change({ selected: chosen, tab: "details" });
       if (type === "keydown") this.#tabs.focus("details");
@@ -236,7 +245,7 @@ export class MapView {
     player.view = isRing ? "protocol" : "cluster";
     this.#scheduleTicks();
     const { connection, warning } = this.#health(frame, isCurrent);
-    Object.assign(this.element.dataset, { connection, view: player.view });
+    Object.assign(this.element.dataset, { connection, view: player.view, tab: query.tab ?? "" });
     setText(this.#warning, this.#drawnAtMs < this.#notice.untilMs ? this.#notice.text : warning);
     const age = player.isRecording && !player.isLive ? player.age : null;
     this.#toolbar.update(frame, connection, age, player.isLive && !isRing ? layersOf(query) : null);
@@ -244,6 +253,7 @@ export class MapView {
     this.#tabs.show(query.tab);
     this.#timeline.update(Boolean(frame?.protocol));
     this.#cluster?.probe.setLive(player.isLive);
+    this.#cluster?.packets.update(query, player.history.frameAt(Infinity).frame?.details);
     if (!frame) return;
     if (frame !== this.#drawn) this.#scene.update(frame);
     this.#drawn = frame;

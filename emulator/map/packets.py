@@ -1,0 +1,114 @@
+"""Streams the decoded packets of one interface to one viewer.
+
+The machine captures only while the stream is being read.  The stream outlasts a restart of the
+machine or the interface: it reports the problem, and captures again as soon as it can.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents import networks
+from podwire.agents.message_parsers import cluster_parsers
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.diagnosis.gather import why_down
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor_messages import machines_of
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.map.core.packets.listing import Listing
+from podwire.emulator.map.core.packets.neighbors import Neighbors, Sockets
+from podwire.emulator.map.core.packets.points import CapturePoint
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+
+    from podwire.emulator.host.control.node_messages import Namespace
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.map.core.actions import Json
+
+# The machine collects packets for this long, so that a busy link causes few lines.
+INTERVAL_S: Final = 0.2
+RETRY_S: Final = 1.0
+# For a machine's first response.
+RESPONSE_TIMEOUT_S: Final = 5.0
+
+
+class PacketStream:
+    """One viewer's capture."""
+
+    def __init__(
+        self,
+        status: Callable[[], Awaitable[ClusterStatus]],
+        transport: Connector,
+        query: Mapping[str, Sequence[str]],
+    ) -> None:
+        """Raise UsageError for an invalid query."""
+        self._status = status
+        self._transport = transport
+        try:
+            self._point = CapturePoint.from_query(query)
+        except ValueError as error:
+            raise UsageError(str(error)) from None
+
+    async def lines(self) -> AsyncGenerator[Json, None]:
+        """Yield the stream's lines, which docs/map.md describes."""
+        point = self._point
+        while True:
+            try:
+                async with contextlib.aclosing(self._capture(await self._status())) as lines:
+                    async for line in lines:
+                        yield line
+                problem = f"{point.interface} was removed"
+            except UsageError as error:
+                problem = str(error)
+            except (PodwireError, OSError):
+                # Without the reason, which a lesson hides.
+                problem = f"{point.machine} does not respond"
+            yield {"problem": problem}
+            await asyncio.sleep(RETRY_S)
+
+    async def _capture(self, status: ClusterStatus) -> AsyncGenerator[Json, None]:
+        point = self._point
+        machines = {machine["name"]: machine for machine in machines_of(status)}
+        topology = Topology.from_json(status["topology"])
+        if point.machine not in machines or point.machine not in topology.by_name:
+            raise UsageError(f"the cluster has no node, client or router {point.machine!r}")
+        if reason := why_down(machines[point.machine]):
+            raise PodwireError(reason)
+        neighbors = Neighbors(point, topology, self._sockets(machines))
+        if point.peer and point.peer not in neighbors:
+            raise UsageError(f"{point.interface} of {point.machine} has no neighbor {point.peer!r}")
+        listing = Listing(neighbors, cluster_parsers(networks.find(status["network"])))
+        async with NodeClient(machines[point.machine]["control"], self._transport) as client:
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+                netns = _namespace_of(point, await client.netns())
+            chunks = client.capture(netns, point.interface, interval_s=INTERVAL_S)
+            async with contextlib.aclosing(chunks):
+                async for chunk in chunks:
+                    if line := listing.line_of(chunk):
+                        yield line
+
+    def _sockets(self, machines: Mapping[str, ComponentStatus]) -> dict[str, Sockets]:
+        """Return the real sockets of the machines; those in virtual time are simulated."""
+        if self._transport is not UNIX_SOCKETS:
+            return {}
+        return {
+            name: Sockets(machine["underlay"], machine["vxlan_port"], machine["carrier_port"])
+            for name, machine in machines.items()
+            if machine.get("carrier_port")
+        }
+
+
+def _namespace_of(point: CapturePoint, namespaces: Sequence[Namespace]) -> str:
+    """Return the name of a point's network namespace; raises UsageError if the point is missing."""
+    found = [each for each in namespaces if not point.pod or point.pod in each["addresses"]]
+    if not found:
+        raise UsageError(f"{point.machine} has no pod with the address {point.pod!r}")
+    if point.interface not in found[0]["devices"]:
+        owner, devices = point.pod or point.machine, ", ".join(found[0]["devices"])
+        raise UsageError(f"{owner} has no interface {point.interface!r} (available: {devices})")
+    return found[0]["name"]

@@ -1,0 +1,60 @@
+"""The stream of packets, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from urllib.parse import parse_qs
+
+import pytest
+
+import podwire
+from podwire.emulator.map.source import FrameSource
+from tests.support.builders import pod
+from tests.support.protocol_view import now
+
+
+async def first_with(lines, text):
+    async with asyncio.timeout(300):
+        while text not in str(line := await anext(lines)):
+            pass
+    return line
+
+
+@pytest.mark.slow
+def test_every_offered_interface_is_captured_and_a_capture_outlasts_a_crash():
+    async def scenario(cluster, source):
+        def stream(query):
+            return contextlib.aclosing(source.frames(parse_qs(query)))
+
+        await cluster.apply(pod("web"))
+        await cluster.wait("pod/web")
+        for key in ("pod/default/web", "machine/node-1", "link/node-0/node-1"):
+            async with stream(f"selected={key}") as frames:
+                points = (await anext(frames))["details"]["capture_points"]
+            assert len(points) >= 2
+            for point in points:
+                async with stream(point["query"]) as lines:
+                    assert "header" in await anext(lines), point
+
+        for query in ("gone", "node-0&interface=gone", "node-0&peer=gone", "node-0&pod=gone"):
+            async with stream(f"packets={query}") as lines:
+                assert "'gone'" in (await anext(lines))["problem"]
+
+        async with stream("packets=node-0&peer=node-1") as lines:
+            await first_with(lines, "KEEPALIVE")
+            async with cluster.crash("node-0"):
+                assert await first_with(lines, "problem") == {"problem": "node-0 does not respond"}
+            await first_with(lines, "BGP")
+
+    async def main():
+        options = {"network": "calico", "control_traffic": "emulated", "time": "virtual"}
+        async with podwire.Cluster(nodes=2, **options) as cluster:
+            machines = cluster._machines
+            async with machines.client() as api:
+                inputs = api, machines.status, machines.transport, now
+                source = FrameSource(cluster.name, *inputs, can_act=False)
+                async with contextlib.aclosing(source.live):
+                    await scenario(cluster, source)
+
+    podwire.run(main, time="virtual")
