@@ -15,7 +15,6 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from podwire.agents.flannel.core.backend import backend_mtu
@@ -28,15 +27,15 @@ from podwire.agents.flannel.core.config import (
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, LeaseKey
 from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, SubnetLeaser
 from podwire.agents.flannel.core.rules import RuleSet, forward_rules, masquerade_rules
-from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
+from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options
 from podwire.agents.flannel.node.family import FamilyBackend, Knowledge
 from podwire.agents.flannel.node.netlink import FlannelKernel, NodeNamespace
 from podwire.agents.flannel.node.registry import LeaseRegistry
+from podwire.agents.flannel.node.subnet_file import previous_subnet, write_subnet_file
 from podwire.agents.flannel.settings import LEASE_S
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.silence import format_left
@@ -272,11 +271,12 @@ class _Flanneld:
         return LeaseAttrs(self._public_ip, kind, data.get(4, ""), public_ip6, data.get(6, ""))
 
     async def _acquire(self) -> Lease:
+        path = self._config.subnet_file
         leaser = SubnetLeaser(
             self._network,
             self._attrs.public_ip,
-            previous=self._previous_subnet(4),
-            previous6=self._previous_subnet(6) if self._network.ipv6 else None,
+            previous=previous_subnet(path, 4, self._log),
+            previous6=previous_subnet(path, 6, self._log) if self._network.ipv6 else None,
             rng=self._env.rng,
             former_ips=self._config.former_ips,
         )
@@ -325,17 +325,6 @@ class _Flanneld:
                 self._log.log(level_of(error, logging.ERROR), "etcd is not responding: %s", error)
             await asyncio.sleep(CONFIG_RETRY_S)
 
-    def _previous_subnet(self, version: int) -> Prefix | None:
-        try:
-            with open(self._config.subnet_file, encoding="utf-8", errors="replace") as file:
-                return parse_previous_subnet(file.read(), version)
-        except FileNotFoundError:
-            return None
-        except OSError as error:
-            # If the path is wrong, writing the file will fail with a clear error.
-            self._log.error("Couldn't fetch previous FLANNEL_SUBNET from subnet file: %s", error)
-            return None
-
     def _write_files(self) -> None:
         env = SubnetEnv(
             tuple(family.network.network for family in self._families),
@@ -343,10 +332,10 @@ class _Flanneld:
             backend_mtu(self._network.backend, self._families[0].iface),
             self._config.ip_masq,
         )
-        _write_atomically(self._config.subnet_file, env.text())
+        write_subnet_file(self._config.subnet_file, env.text())
         self._config.on_lease(self._attrs, [family.subnet for family in self._families])
         if self._config.docker_opts_file:
-            _write_atomically(self._config.docker_opts_file, docker_options(env, combined=False))
+            write_subnet_file(self._config.docker_opts_file, docker_options(env, combined=False))
 
     # Kernel
 
@@ -493,13 +482,3 @@ class _Flanneld:
         left_s = made.expires_at - self._env.clock.monotonic()
         expires = datetime.datetime.fromtimestamp(self._env.clock.time() + left_s, datetime.UTC)
         self._log.info("Lease renewed, new expiration: %s", f"{expires:%Y-%m-%d %H:%M:%S %z UTC}")
-
-
-def _write_atomically(path: str, text: str) -> None:
-    """Write a temporary file and rename it, so that readers never see a partial one."""
-    file = Path(path)
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(file, text.encode(), mode=0o644)
-    except OSError as error:
-        raise UsageError(f"Failed to write subnet file: {path}: {error.strerror}") from error
