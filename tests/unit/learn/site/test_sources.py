@@ -27,6 +27,7 @@ FOR_TYPES = re.compile(r"\nif TYPE_CHECKING:\n(?:(?: .*)?\n)*")
 HOST_ONLY_IMPORTS = {
     ("agents.node.daemon", "agents.node.terminal.packet_log"),
     ("agents.node.services", "agents.node.terminal.protocol_log"),
+    ("emulator.cli.faults.heal", "emulator.testing.attached.leftovers"),
     ("emulator.cli.logs", "emulator.cli.machines.logs"),
     ("emulator.cli.main", "emulator.cli.completion"),
     ("emulator.cli.main", "emulator.cli.completion.request"),
