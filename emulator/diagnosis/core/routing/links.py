@@ -170,7 +170,7 @@ class _LinkGroup:
             self._kind = FindingKind.LINK_CUT
             self._breaks = Breaks.EVERYTHING
             self._plural_effect = "are cut"
-            self._one_way = evidence.derived(_one_way_cuts)
+            self._one_way: set[Direction] = evidence.derived(_one_way_cuts)
         else:
             self._kind = FindingKind.LINK_IMPAIRED
             self._breaks = Breaks.NOTHING
