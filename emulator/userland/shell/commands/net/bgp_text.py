@@ -62,14 +62,17 @@ def bgp_text(data: bytes, *, dumps: bool) -> str:
     while (start := data.find(_MARKER)) >= 0:
         text += _TRUNCATED if start else ""
         data = data[start:]
-        length = int.from_bytes(data[len(_MARKER) : _HEADER_LEN - 1])
-        if min(length, len(data)) < _HEADER_LEN:
+        if len(data) < _HEADER_LEN:
+            return text + _TRUNCATED
+        header = _Reader(data.removeprefix(_MARKER))
+        length, kind = header.number(2), header.number(1)
+        if length < _HEADER_LEN:
             return text + _TRUNCATED
         if length > len(data):
-            name = names.MESSAGES.get(data[_HEADER_LEN - 1], "Unknown Message Type")
+            name = names.MESSAGES.get(kind, "Unknown Message Type")
             return f"{text}\n[|BGP {name}]"
         try:
-            for part in _message(data[:length], dumps):
+            for part in _message(kind, data[:length], dumps):
                 text += part
         except WireError:
             text += _TRUNCATED
@@ -86,8 +89,8 @@ def _family(value: _Reader, *, reserved: int = 0) -> str:
     return f"AFI {_named(names.FAMILIES, afi)}, SAFI {_named(names.SUBFAMILIES, safi)}"
 
 
-def _message(data: bytes, dumps: bool) -> Iterator[str]:
-    kind, body = data[_HEADER_LEN - 1], _Reader(data[_HEADER_LEN:])
+def _message(kind: int, data: bytes, dumps: bool) -> Iterator[str]:
+    body = _Reader(data[_HEADER_LEN:])
     name = names.MESSAGES.get(kind, "Unknown")
     yield f"\n\t{name} Message ({kind}), length: {len(data)}"
     match name:
