@@ -32,7 +32,6 @@ NODE: Final = "node-1"
 API_SERVER: Final = "172.17.4.101/32"
 # After this time without a response, a server counts as blocked.
 BLOCKED_AFTER_S: Final = 1
-RETRY_S: Final = 0.1
 
 
 def operator() -> web.Application:
@@ -141,13 +140,6 @@ async def _applied(cluster: Cluster, objects: list[Object], namespace: str) -> A
             await cluster.delete(f"{each['kind']}/{each['metadata']['name']}", namespace=namespace)
 
 
-async def _until(probe: Probe) -> None:
-    """Wait for success; the API server and the nodes apply a change some time after its write."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not await probe():
-            await asyncio.sleep(RETRY_S)
-
-
 async def _check_faults(cluster: Cluster, pod: str, namespace: str, probe: Probe) -> None:
     """A cut blocks even an open connection; a policy blocks new ones unless it admits them."""
 
@@ -157,10 +149,10 @@ async def _check_faults(cluster: Cluster, pod: str, namespace: str, probe: Probe
                 return await probe()
         return False
 
-    await _until(responds)
+    await cluster.until(responds, timeout=DEADLINE_S)
     async with cluster.cut(NODE, "controlplane"):
         assert not await responds()
-    await _until(responds)
+    await cluster.until(responds, timeout=DEADLINE_S)
 
     async def is_blocked() -> bool:
         await cluster.reset(pod, namespace=namespace)
@@ -176,10 +168,10 @@ async def _check_faults(cluster: Cluster, pod: str, namespace: str, probe: Probe
         }
 
     async with _applied(cluster, [policy()], namespace):
-        await _until(is_blocked)
+        await cluster.until(is_blocked, timeout=DEADLINE_S)
         admitting = policy({"from": [{"ipBlock": {"cidr": API_SERVER}}]})
         await cluster.apply(admitting, namespace=namespace)
-        await _until(responds)
+        await cluster.until(responds, timeout=DEADLINE_S)
 
 
 async def check_operator(cluster: Cluster, namespace: str, directory: Path) -> None:
@@ -207,7 +199,7 @@ async def check_operator(cluster: Cluster, namespace: str, directory: Path) -> N
         _applied(cluster, _operator_objects(namespace, bundle), namespace),
     ):
         await cluster.wait("crd/boats.example.org", "condition=Established")
-        await _until(is_validated)
+        await cluster.until(is_validated, timeout=DEADLINE_S)
         assert (await create(3, is_dry=False))["spec"] == {"size": 3, "color": "blue"}
         converted = await client.raw("GET", boats.replace("VERSION", "v2") + "/ark")
         assert json.loads(converted.body)["spec"] == {"length": 3, "color": "blue"}
@@ -241,7 +233,7 @@ async def check_extension_server(cluster: Cluster, namespace: str, directory: Pa
         }
         async with _applied(cluster, [api_service], namespace):
             await cluster.wait(f"apiservice/{VERSION}.{GROUP}", "condition=Available")
-            await _until(responds)
+            await cluster.until(responds, timeout=DEADLINE_S)
             callers = {
                 (dict(headers).get("X-Remote-User"), certificate)
                 for path, headers, certificate in wardle.asked
@@ -290,4 +282,4 @@ async def until_rejected(
         RestClient(KubeConfig.from_file(cluster.kubeconfig)) as client,
         _applied(cluster, [configuration], namespace),
     ):
-        await _until(is_rejected)
+        await cluster.until(is_rejected, timeout=DEADLINE_S)

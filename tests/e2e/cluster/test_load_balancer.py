@@ -17,7 +17,6 @@ from podwire.emulator.net.addr import format_mac, parse_ip
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
 ADDRESS = "172.17.7.129"
@@ -27,12 +26,6 @@ FIRST, SECOND, THIRD = sorted(
 )
 CLUSTER = "{network: NETWORK, clients: 1, loadBalancerMode: l2, timings: {notReadyAfter: 4s}}"
 POD = pod("web", THIRD, image="traefik/whoami")
-
-
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(60):
-        while not await condition():
-            await asyncio.sleep(0.05)
 
 
 def fetch_from_host(name: str) -> str:
@@ -50,7 +43,7 @@ async def scenario(cluster: podwire.Cluster, time: str) -> None:
         async def is_owner() -> bool:
             return dict((await cluster.topology()).floating).get(parse_ip(ADDRESS), "") == node
 
-        await until(is_owner)
+        await cluster.until(is_owner, timeout=60)
         assert announcing_node(await cluster.get("service/web")) == node
 
     async def until_cached(node: str) -> None:
@@ -59,7 +52,7 @@ async def scenario(cluster: podwire.Cluster, time: str) -> None:
         async def is_cached() -> bool:
             return mac in await client("ip", "neigh", "show", ADDRESS)
 
-        await until(is_cached)
+        await cluster.until(is_cached, timeout=60)
 
     await cluster.apply([POD, service(type="LoadBalancer")])
     await until_owned_by(FIRST)

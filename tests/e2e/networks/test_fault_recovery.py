@@ -5,7 +5,6 @@ Incidents need particular traffic; tests/sim/cluster/test_incidents.py covers th
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -31,9 +30,9 @@ async def response_time(cluster: Cluster, limit_s: int) -> float | None:
 
 
 async def wait_for_service(cluster: Cluster) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while await response_time(cluster, 2) is None:
-            await asyncio.sleep(0.2)
+    await cluster.until(
+        lambda: response_time(cluster, 2), lambda took: took is not None, timeout=DEADLINE_S
+    )
 
 
 async def reset_a_connection(cluster: Cluster) -> None:

@@ -19,7 +19,7 @@ from podwire.emulator.testing.serving.host_programs import until_exit
 from tests.support.cluster.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Iterator
 
 pytestmark = pytest.mark.e2e
 QUIET: dict[str, Any] = {"stdout": DEVNULL, "stderr": DEVNULL}
@@ -55,12 +55,6 @@ def running() -> Iterator[Cluster]:
     cluster = Cluster(nodes=2).start()
     yield cluster
     cluster.stop()
-
-
-async def eventually(check: Callable[[], Awaitable[object] | object]) -> None:
-    async with asyncio.timeout(60):
-        while not (await found if asyncio.iscoroutine(found := check()) else found):
-            await asyncio.sleep(0.02)
 
 
 def state_of(file: Path) -> str:
@@ -128,7 +122,7 @@ async def test_a_hang_stops_a_program_that_is_starting_another(
 ) -> None:
     file = tmp_path / "spawner"
     async with running.run([sys.executable, "-c", SPAWNER, str(file)], name="spawner", **QUIET):
-        await eventually(lambda: state_of(file))
+        await running.until(lambda: state_of(file), timeout=60)
         for _ in range(15):
             async with running.hang("pod/spawner"):
                 assert state_of(file) == "T"
@@ -140,7 +134,7 @@ async def test_faults_stop_all_processes_and_the_program_returns(
     file = tmp_path / "written"
     argv = ["sh", "-c", WRITER, str(file)]
     async with running.run(argv, name="db", node="node-1", **QUIET) as process:
-        await eventually(lambda: state_of(file))
+        await running.until(lambda: state_of(file), timeout=60)
         for target in ("pod/db", "node-1"):
             async with running.hang(target):
                 assert state_of(file) == "T"
@@ -152,7 +146,7 @@ async def test_faults_stop_all_processes_and_the_program_returns(
         assert state_of(file) not in ("T", "")
         faults = [running.crash("pod/db"), running.poweroff("node-1"), running.crash("node-1")]
         for count, fault in enumerate(faults, 1):
-            await eventually(lambda: running.logs("db"))
+            await running.until(lambda: running.logs("db"), timeout=60)
             before = await running.logs("db")
             async with fault:
                 assert not state_of(file)
@@ -161,7 +155,7 @@ async def test_faults_stop_all_processes_and_the_program_returns(
             restarts = f"jsonpath={{.status.containerStatuses[0].restartCount}}={count}"
             await running.wait("pod/db", restarts)
             await running.wait("pod/db")
-            await eventually(lambda: state_of(file))
+            await running.until(lambda: state_of(file), timeout=60)
             assert await running.logs("db", previous=True) == before
         assert process.returncode is None
         assert "signal" not in file.read_text()
@@ -174,7 +168,7 @@ async def test_leaving_the_context_during_a_hang_stops_the_program(
     file = tmp_path / "written"
     program = running.run(["sh", "-c", WRITER, str(file)], name="left", node="node-1", **QUIET)
     await program.__aenter__()
-    await eventually(lambda: state_of(file))
+    await running.until(lambda: state_of(file), timeout=60)
     async with running.hang("node-1"):
         await program.__aexit__(None, None, None)
         assert not state_of(file)
@@ -209,7 +203,7 @@ async def test_a_pod_with_the_host_network_has_input_and_faults(
         await podwire(running, "join", place, "--", "sh", "-c", WRITER, str(file))
         for place, file in (("shared", inside), ("node-0", beside))
     ]
-    await eventually(lambda: state_of(inside) and state_of(beside))
+    await running.until(lambda: state_of(inside) and state_of(beside), timeout=60)
     async with running.hang("shared"):
         assert state_of(inside) == "T" != state_of(beside)
     assert state_of(inside) not in ("T", "")
@@ -255,11 +249,11 @@ async def test_idle_connections_between_programs_are_reset(running: Cluster) -> 
         running.run([sys.executable, "-c", WAITING_SERVER], name="waiter", port=80, **QUIET),
         running.run([sys.executable, "-c", WAITING_CLIENT], name="caller", **QUIET),
     ):
-        await eventually(lambda: has("caller", "connected", 1))
+        await running.until(lambda: has("caller", "connected", 1), timeout=60)
         assert await running.reset("caller", "service/waiter") == 1
-        await eventually(lambda: has("caller", "reset", 1))
-        await eventually(lambda: has("waiter", "reset", 1))
-        await eventually(lambda: has("caller", "connected", 2))
+        await running.until(lambda: has("caller", "reset", 1), timeout=60)
+        await running.until(lambda: has("waiter", "reset", 1), timeout=60)
+        await running.until(lambda: has("caller", "connected", 2), timeout=60)
 
 
 async def test_a_host_program_runs_as_a_pod(running: Cluster, tmp_path: Path) -> None:

@@ -21,6 +21,7 @@ from podwire import Cluster, PodwireError, UsageError
 from podwire.emulator.testing.instances.instance import Instance
 from podwire.emulator.testing.serving.teardown import unwind
 from podwire.emulator.testing.serving.threads import threads_in_pods
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -54,12 +55,6 @@ def run(request: pytest.FixtureRequest) -> Run:
         return simulate
     cluster = request.getfixturevalue("running")
     return lambda check: podwire.run(lambda: check(cluster))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(TICK_S)
 
 
 class Ticker:
@@ -150,7 +145,7 @@ def test_frozen_code_resumes_with_its_state(run: Run, target: str) -> None:
                     await asyncio.wait_for(app.lock.acquire(), 20 * TICK_S)
                 assert (app.ticks, request.done()) == (ticks, False)
             assert await request == "app 1"
-            await until(lambda: app.ticks > ticks)
+            await cluster.until(lambda: app.ticks > ticks, timeout=60)
             await cluster.delete("pod/app")
             await cluster.wait("pod/app", "delete")
             ticks = -1
@@ -179,7 +174,7 @@ def test_an_aiohttp_application_restarts_and_a_failed_restart_is_logged() -> Non
         async with cluster.serve(app, name="app", port=80):
             async with cluster.crash("pod/app"):
                 await cluster.wait("pod/app", "condition=Ready=False")
-            await until(lambda: len(events) >= 3)
+            await cluster.until(lambda: len(events) >= 3, timeout=60)
             await cluster.wait("pod/app", timeout=60)
             assert events == ["startup"] * 3
             assert "RuntimeError: no database" in await cluster.logs("app", previous=True)
@@ -340,12 +335,13 @@ def test_crashed_code_releases_its_locks_and_runs_no_cleanup(run: Run) -> None:
     async def check(cluster: Cluster) -> None:
         tracer = sys.gettrace()
         async with cluster.serve(start, name="app", port=80):
-            await until(lambda: len(holders) == 3)
+            await cluster.until(lambda: len(holders) == 3, timeout=60)
             async with cluster.crash("app=app"):
                 pass
-            await until(lambda: len(holders) == 6)
+            await cluster.until(lambda: len(holders) == 6, timeout=60)
             assert (ran, sys.gettrace()) == ([], tracer)
-        await until(lambda: {"outer", "thread"} <= {*ran})  # a shutdown does clean up
+        # A shutdown does clean up.
+        await cluster.until(lambda: {"outer", "thread"} <= {*ran}, timeout=60)
 
     run(check)
 

@@ -27,6 +27,7 @@ from podwire import ApiError, Cluster, PodwireError, UsageError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.instances.errors import ServedCodeWarning
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -60,12 +61,6 @@ def run(request: pytest.FixtureRequest) -> Run:
         return simulate
     cluster = request.getfixturevalue("running")
     return lambda check: podwire.run(lambda: check(cluster))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.05)
 
 
 async def forever() -> None:
@@ -233,7 +228,7 @@ def test_an_application_finishes_its_requests_after_sigterm(run: Run, interface:
         ):
             address = (await cluster.get("pod/app"))["status"]["podIP"]
             request = asyncio.ensure_future(http.get("http://app/"))
-            await until(lambda: events)
+            await cluster.until(lambda: events, timeout=60)
             await cluster.delete("pod/app")
             with contextlib.suppress(ConnectionRefusedError):
                 async with asyncio.timeout(60):
@@ -306,7 +301,7 @@ def test_a_rolling_restart_replaces_the_instances_of_a_deployment(run: Run) -> N
             assert await (await http.get("http://web/")).text() in started
             restart = await cluster.exec("node-0", "kubectl", "rollout", "restart", "deploy/web")
             assert restart.exit_code == 0, restart
-            await until(lambda: len(stopped) == 2 == len(cluster._served))
+            await cluster.until(lambda: len(stopped) == 2 == len(cluster._served), timeout=60)
             assert sorted(stopped) == sorted(started[:2])
             assert await (await http.get("http://web/")).text() in started[2:]
         assert (sorted(stopped), len({*started}), cluster._served) == (sorted(started), 4, {})
@@ -333,11 +328,11 @@ def test_the_pods_of_a_stateful_set_have_names_and_are_replaced(run: Run) -> Non
 
     async def check(cluster: Cluster) -> None:
         async with cluster.serve(member, name="raft", replicas=2, kind="StatefulSet"):
-            await until(lambda: len(greetings) == 2)
+            await cluster.until(lambda: len(greetings) == 2, timeout=60)
             assert sorted(greetings) == [("raft-0", "raft-1"), ("raft-1", "raft-0")]
             greetings.clear()
             await cluster.delete("pod/raft-0")
-            await until(lambda: greetings)
+            await cluster.until(lambda: greetings, timeout=60)
             assert greetings == [("raft-0", "raft-1")]
         assert not (
             await cluster._api.client.list(PODS, "default", label_selector="app=raft")
@@ -412,7 +407,7 @@ def test_each_pod_has_its_own_in_cluster_configuration(
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "op"}}
         await cluster.apply(account)
         async with cluster.serve(operator, name="op", replicas=2, service_account="op"):
-            await until(lambda: len(users) == 2)
+            await cluster.until(lambda: len(users) == 2, timeout=60)
             assert seen_by_the_test() == before
         assert users == dict.fromkeys(("op-0", "op-1"), "system:serviceaccount:default:op")
         assert tokens[0] != tokens[1]
@@ -444,7 +439,7 @@ def test_the_exception_of_a_signal_handler_reaches_a_blocking_worker(
     async def check(cluster: Cluster) -> None:
         finalizers = functools.partial(cluster._api.client.patch, PODS, "default", "worker")
         async with cluster.serve(main, name="worker"):
-            await until(lambda: seen)
+            await cluster.until(lambda: seen, timeout=60)
             await finalizers({"metadata": {"finalizers": ["example.com/exit-code"]}})
             await cluster.delete("pod/worker")
             exited = "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}"
@@ -483,10 +478,10 @@ def test_a_crash_loses_buffered_writes_and_ends_transactions(
 
     async def check(cluster: Cluster) -> None:
         async with cluster.serve(blocking if in_thread else main, name="writer"):
-            await until(lambda: kept)
+            await cluster.until(lambda: kept, timeout=60)
             async with cluster.crash("pod/writer"):
                 pass
-            await until(lambda: len(kept) == 2)
+            await cluster.until(lambda: len(kept) == 2, timeout=60)
 
     run(check)
     with warnings.catch_warnings(action="ignore", category=ResourceWarning):

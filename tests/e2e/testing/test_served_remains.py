@@ -136,19 +136,14 @@ def test_a_crash_runs_no_native_destructor_and_warns_of_the_open_files(
         app[web.AppKey("store", object)] = open_store()
         return app
 
-    async def until_opened(count: int) -> None:
-        async with asyncio.timeout(30):
-            while len(results) < count:
-                await asyncio.sleep(0.01)
-
     async def check(cluster: Cluster) -> None:
         programs: dict[str, Any] = {"task": task, "thread": thread, "application": application}
         port = 80 if kind == "application" else None
         async with cluster.serve(programs[kind], name="store", port=port):
-            await until_opened(1)
+            await cluster.until(lambda: len(results) >= 1, timeout=30)
             async with cluster.crash("pod/store"):
                 assert not is_locked(tmp_path / "data")
-            await until_opened(2)
+            await cluster.until(lambda: len(results) >= 2, timeout=30)
             assert results == [0, -1]
             assert contents(tmp_path) == {"data": "o", "journal": "", "marker": ""}
 

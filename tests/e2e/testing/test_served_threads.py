@@ -16,7 +16,8 @@ import podwire
 from podwire.emulator.testing.instances.instance import Instance
 from podwire.emulator.testing.serving.teardown import unwind
 from podwire.emulator.testing.serving.threads import threads_in_pods
-from tests.e2e.testing.test_served_life import TICK_S, until
+from tests.e2e.testing.test_served_life import TICK_S
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable

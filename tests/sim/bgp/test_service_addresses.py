@@ -64,21 +64,18 @@ class Fabric:
     async def run(self, machine: str, command: str) -> str:
         return (await self.cluster.exec(machine, "sh", "-c", command)).stdout
 
-    async def until(self, machine: str, command: str, is_right: Callable[[str], bool]) -> str:
-        for _ in range(240):
-            if is_right(output := await self.run(machine, command)):
-                return output
-            await asyncio.sleep(0.25)
-        raise AssertionError(f"{machine}: {command}:\n{output}")
-
     async def until_shown(self, machine: str, command: str, text: str) -> str:
-        return await self.until(machine, command, lambda output: text in output)
+        return await self.cluster.until(
+            lambda: self.run(machine, command), lambda output: text in output, timeout=60
+        )
 
     async def until_routed(self, router: str, prefix: str, *hops: str) -> None:
         def has_hops(output: str) -> bool:
             return sorted(re.findall(r"via (\S+)", output)) == sorted(hops)
 
-        await self.until(router, f"ip route show {prefix}", has_hops)
+        await self.cluster.until(
+            lambda: self.run(router, f"ip route show {prefix}"), has_hops, timeout=60
+        )
 
     async def fetch(self, address: str = ADDRESS) -> str:
         return await self.until_shown("client-0", f"curl -s -m 2 {address}", "Hostname: web")

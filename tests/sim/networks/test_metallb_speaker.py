@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -14,9 +14,6 @@ from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.announcements import announced_condition, announcing_node
 from podwire.emulator.kube.client.resource import CONFIGMAPS, DAEMONSETS, NODES, PODS, Resource
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 ADDRESS = "172.17.7.129"
 FIRST, SECOND, THIRD = sorted(
@@ -105,12 +102,6 @@ def peer(asn: int, node: str) -> dict[str, Any]:
     }
 
 
-async def until(condition: Callable[[], Awaitable[bool]], timeout_s: float = 60) -> None:
-    async with asyncio.timeout(timeout_s):
-        while not await condition():
-            await asyncio.sleep(0.5)
-
-
 async def until_answered_by(cluster: podwire.Cluster, *nodes: str, timeout_s: float = 60) -> None:
     """Wait until exactly these nodes reply to the client's ARP request."""
     machines = (await cluster.topology()).by_name
@@ -120,14 +111,14 @@ async def until_answered_by(cluster: podwire.Cluster, *nodes: str, timeout_s: fl
         reply = await cluster.exec("client-0", "arping", "-b", "-w", "1", ADDRESS)
         return {x.partition("]")[0].lower() for x in reply.stdout.split("[")[1:]} == macs
 
-    await until(are_answering, timeout_s)
+    await cluster.until(are_answering, timeout=timeout_s)
 
 
 async def until_message(cluster: podwire.Cluster, text: str) -> None:
     async def has_text() -> bool:
         return text in announced_condition(await cluster.get("service/web")).get("message", "")
 
-    await until(has_text)
+    await cluster.until(has_text, timeout=60)
 
 
 async def install(cluster: podwire.Cluster, kind: str, mode: str = "native") -> Resource:
@@ -148,7 +139,7 @@ async def until_statuses(cluster: podwire.Cluster, resource: Resource, *nodes: s
         found[:] = (await cluster._api.client.list(resource)).items
         return sorted(each.get("status", {}).get("node", "") for each in found) == sorted(nodes)
 
-    await until(name_the_nodes)
+    await cluster.until(name_the_nodes, timeout=60)
     return found
 
 
@@ -205,7 +196,7 @@ def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> N
             async def has_stopped() -> bool:
                 return not await is_listening(cluster)
 
-            await until(has_stopped)
+            await cluster.until(has_stopped, timeout=60)
 
     podwire.run(scenario, time="virtual")
 
@@ -255,7 +246,7 @@ async def until_listeners(cluster: podwire.Cluster, node: str, port: int, count:
     async def are_there() -> bool:
         return len(await listeners(cluster, node, port)) == count
 
-    await until(are_there)
+    await cluster.until(are_there, timeout=60)
 
 
 @pytest.mark.slow
@@ -447,7 +438,7 @@ def test_routes_need_a_speaker_pod_and_an_available_network() -> None:
             routes = await cluster.exec("tor-0", "ip", "route", "show", "198.51.100.1")
             return routes.stdout.count("via") == count
 
-        await until(has_them)
+        await cluster.until(has_them, timeout=60)
 
     async def scenario() -> None:
         async with podwire.Cluster(

@@ -27,11 +27,6 @@ class Screens(logging.Handler):
     def having(self, text):
         return sorted(line for line in self.lines if text in line)
 
-    async def until(self, text):
-        async with asyncio.timeout(600):
-            while not self.having(text):
-                await asyncio.sleep(0.2)
-
 
 @pytest.fixture
 def screens(monkeypatch):
@@ -101,7 +96,8 @@ def test_each_relay_of_a_chain_names_its_pairs_and_is_then_quiet(screens, networ
             settled = screens.having(".protocol:")
             await asyncio.sleep(40)
             assert screens.having(".protocol:") == settled
-        await screens.until("node-1.protocol: no longer relays packets between node-0 and node-2")
+        ended = "node-1.protocol: no longer relays packets between node-0 and node-2"
+        await cluster.until(lambda: screens.having(ended), timeout=600)
 
     run(scenario, network=network, nodes=4)
 
@@ -109,11 +105,13 @@ def test_each_relay_of_a_chain_names_its_pairs_and_is_then_quiet(screens, networ
 def test_a_suspicion_follows_an_indirect_probe_and_is_refuted(screens):
     async def scenario(cluster):
         async with cluster.hang("node-2"):
-            await screens.until("node-0: member suspect: node-2")
+            suspected = "node-0: member suspect: node-2"
+            await cluster.until(lambda: screens.having(suspected), timeout=600)
         assert screens.having("protocol: got no ack from node-2 in time")
         assert screens.having("protocol: pings node-2 for node-")
         assert not screens.having("refutes")
-        await screens.until("node-0.protocol: learns that node-2 refutes the suspicion")
+        refuted = "node-0.protocol: learns that node-2 refutes the suspicion"
+        await cluster.until(lambda: screens.having(refuted), timeout=600)
 
     run(scenario, network="gossip", nodes=3)
 
