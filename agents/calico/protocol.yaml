@@ -6,6 +6,7 @@ summary: >-
   are the IPv4 sessions.
 # A timer belongs to a session, so it is drawn beside its owner, and not beside the peer that it waits for.
 sessionTimers: true
+terms: {unit: session, healthy: Established, subnets: Blocks, doubt: silent peer}
 messages:
   OPEN: Starts a session, and proposes a hold time.
   KEEPALIVE: Confirms an OPEN, and later restarts the peer's hold timer.

@@ -5,6 +5,7 @@ Methods import what they need when they are called, so that each process loads o
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from podwire.agents.flannel.settings import FlannelNetworkSettings
@@ -32,6 +33,8 @@ class Flannel(FlannelNetworkSettings):
     }
     transport: ClassVar[str] = "flannel's VXLAN"
     units: ClassVar[tuple[str, ...]] = (FLANNELD,)
+    protocol_view = "flannel", Path(__file__).with_name("protocol.yaml")
+    is_passive: ClassVar[bool] = True
 
     def warm_up(self) -> None:
         """Import the modules that nodes need, and learn to read their rules."""

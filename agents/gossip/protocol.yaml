@@ -6,6 +6,7 @@ summary: >-
   others get no ack either, the silent node is suspected, and it is declared failed unless it refutes that in time.
   Each such update spreads from node to node. It carries the incarnation of its subject: a counter that only that node
   increases, so that a newer update overrides older ones.
+terms: {unit: member, healthy: alive}
 messages:
   ping: A probe that asks a node whether it is alive. It also carries recent updates.
   ack: The reply to a ping. A node that pinged for another one passes it on.

@@ -108,6 +108,8 @@ class Network:
     # The name of the protocol in the map's view of it, and the YAML file with its explanations.
     # The first of ``units`` speaks it, so a custom ``Network`` has none so far.
     protocol_view: ClassVar[tuple[str, Path] | None] = None
+    # Whether that daemon sends no messages to other nodes.  The map then follows it only on demand.
+    is_passive: ClassVar[bool] = False
     # A YAML file with steps that replace those of ``podwire demo``; it needs a ``protocol_view``.
     scenario: ClassVar[Path | None] = None
     # The service account in kube-system that the node daemons use in clusters with RBAC.

@@ -4,6 +4,7 @@ summary: >-
   connection. Routers gossip their lists of connections, and each computes shortest paths from them, so packets cross
   other routers where a direct connection is missing.
 sessionTimers: true
+terms: {unit: connection, healthy: established, subnets: Ranges, doubt: silent peer}
 messages:
   heartbeat: Shows that a connection works. It is sent every 10 s over UDP, and every 30 s over TCP.
   topology: Routers' lists of connections, sent after a change and every 30 s.

@@ -230,11 +230,13 @@ class ProtocolStream:
 
 def _describe_protocol(status: ClusterStatus) -> Json:
     """Return the pod network's description of its messages; raises UsageError if it has none."""
-    protocol_view = networks.find(status["network"]).protocol_view
-    if protocol_view is None:
+    network = networks.find(status["network"])
+    if network.protocol_view is None:
         raise UsageError(f"the network {status['network']} has no protocol view")
-    name, description_file = protocol_view
+    name, description_file = network.protocol_view
     description = {"name": name, **yaml.safe_load(description_file.read_text("utf-8"))}
+    if network.is_passive:
+        description["isPassive"] = True
     # These report no events.
     participants = _participants(status)
     others = [

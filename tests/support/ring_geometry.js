@@ -24,15 +24,18 @@
     if (nodes.some((other) => other !== node && Math.hypot(other.x - x, other.y - y) < 2 * r))
       found.push(`${name} overlaps another node`);
   }
-  const labels = all(".ring-area .tag-box").map((element) => ({
+  const measured = (element) => ({
     text: element.textContent,
     frame: box(element.querySelector("rect")),
-    inner: box(element.querySelector("text")),
-  }));
+    lines: [...element.querySelectorAll("text")].map(box),
+  });
+  const labels = all(".ring-area .tag-box").map(measured);
   // The limit is the sum of MAX_LABELS in model/protocol/focus.js.
   if (labels.length > 9) found.push(`too many labels: ${labels.map(({ text }) => text)}`);
-  for (const [index, { text, frame, inner }] of labels.entries()) {
-    if (!contains(area, frame) || !contains(frame, inner)) found.push(`"${text}" is clipped`);
+  labels.push(...all(".ring-note").map(measured));
+  for (const [index, { text, frame, lines }] of labels.entries()) {
+    if (!contains(area, frame) || !lines.every((line) => contains(frame, line)))
+      found.push(`"${text}" is clipped`);
     for (const other of labels.slice(0, index))
       if (overlap(frame, other.frame)) found.push(`"${text}" overlaps "${other.text}"`);
     for (const node of nodes)

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
@@ -321,6 +322,17 @@ class FlannelNode(NodeNetwork):
             return [self._pods.wants()]
         now = self._machine.env.clock.monotonic()
         return [flannel_wants(self._knowledge(), now, self._machine.config), self._pods.wants()]
+
+    def watch_protocol(self, report: ProtocolReport) -> None:
+        """Report the leases of the other nodes."""
+        from podwire.agents.flannel.node.protocol import LeaseWatcher
+
+        def knowledge() -> Sequence[Knowledge]:
+            return () if self._knowledge is None else self._knowledge()
+
+        links = self._machine.links
+        assert links is not None, "a running node has links"
+        report.beliefs = LeaseWatcher(report, knowledge, links.name_of).beliefs
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnets that flanneld leased."""

@@ -26,7 +26,7 @@ async def log_protocol(
 ) -> None:
     """Print the events of a pod network for the rest of the node's life."""
     network, shows_probes = config.pod_network, "probes" in config.shows
-    if network.protocol_view is None or not network.units:
+    if network.protocol_view is None or network.is_passive or not network.units:
         if shows_probes:
             log.warning("--show probes has no effect: %s reports no probes", network.name)
         return

@@ -84,6 +84,8 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
         "interval_s": observation.interval_s,
         "stale": observation.stale,
     }
+    if frame["protocol"] and networks.find(evidence.network).is_passive:
+        frame["is_passive"] = True
     if view.hides_causes:
         frame["details"] = symptom_details(frame["details"])
         frame["hidden_findings"] = snapshot.hidden_findings

@@ -139,7 +139,7 @@ async def test_an_incident_can_be_paused_saved_and_replayed_without_a_server(
 ) -> None:
     rule = ("INPUT", "-p", "udp", "-m", "comment", "--comment", HOSTILE, "-j", "DROP")
     await page.click("#views button", "Protocol")
-    await page.shows("no node doubts another")
+    await page.shows("3 members are alive", "10.244.2.0/24")
     cluster.podwire("cut", "node-0", "node-2")
     await page.until(DETOUR)
     await page.click("#tab-status")
@@ -175,6 +175,7 @@ async def test_an_incident_can_be_paused_saved_and_replayed_without_a_server(
             document.querySelector("#step-forward").click();
         }})()""")
         assert await page.evaluate(f"Boolean({condition})")
+        await page.shows("10.244.2.0/24")
         await page.click("#views button", "Cluster")
     assert await page.evaluate("document.querySelectorAll('main :is(img, script)').length") == 0
     requested = {each.partition("#")[0] for each in page.requests if not each.startswith("data:")}

@@ -343,7 +343,10 @@ async def test_the_theme_can_differ_from_the_system_s(page: Page) -> None:
 
 
 async def test_the_stream_is_open_only_while_the_map_is_visible(page: Page) -> None:
-    # One stream has the frames, and one the protocol's events.
+    # One stream has the frames.  That of flannel's leases starts only with their view.
+    assert not await page.evaluate("sockets.some(({ url }) => url.includes('protocol='))")
+    await page.click("#views button", "Protocol")
+    await page.shows("leases are in use", "min left")
     for is_hidden, count in (("true", 0), ("false", 2)):
         await page.evaluate(f"""
           Object.defineProperty(document, "hidden", {{ value: {is_hidden}, configurable: true }});

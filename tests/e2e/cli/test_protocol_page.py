@@ -17,7 +17,7 @@ import pytest_asyncio
 import podwire
 from tests.support.browser import CHROMIUM
 from tests.support.map_replay import FRAME, application, show
-from tests.support.protocol_view import Replay, watching
+from tests.support.protocol_view import Replay, now, watching
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -39,6 +39,7 @@ DELAY_S = 0.85
 async def incident(cluster: podwire.Cluster, replay: Replay) -> None:
     """Cut the link from the first to the last node, stop node-1, and partition the cluster."""
     first, *_, last = names = replay.ring
+    await asyncio.sleep(1)  # the recording begins at rest
     async with cluster.cut(first, last):
         await replay.until(lambda: replay.via(first, last) != last, timeout_s=600)
         await asyncio.sleep(3)
@@ -67,9 +68,9 @@ def recording(network: str, nodes: int) -> Replay:
     return record(incident if nodes <= 8 else everything_at_once, network=network, nodes=nodes)
 
 
-def record(scenario: Any, **options: Any) -> Replay:
+def record(scenario: Any, *file: Any, **options: Any) -> Replay:
     async def main() -> Replay:
-        async with podwire.Cluster(time="virtual", **options) as cluster:
+        async with podwire.Cluster(*file, time="virtual", **options) as cluster:
             await asyncio.sleep(5)
             async with watching(cluster) as replay:
                 await scenario(cluster, replay)
@@ -119,6 +120,11 @@ async def entries_at_end(page: Page, replay: Replay) -> list[str]:
     return (await values(page, ".entries li"))[::-1]
 
 
+async def without_causes(page: Page, replay: Replay) -> list[Any]:
+    return await page.evaluate(f"""import("./model/protocol/symptoms.js").then(
+      ({{ withoutCauses }}) => {json.dumps(replay.lines)}.map(withoutCauses))""")
+
+
 async def hops(page: Page, selector: str) -> list[list[str]]:
     return await values(page, f".ring-area {selector}[data-hops]", "dataset.hops.split(' ')")
 
@@ -154,6 +160,63 @@ async def test_the_ring_is_legible_throughout_an_incident(
     await show(page, recording(network, nodes).lines)
     assert await violations_throughout(page, nodes) == []
     assert len(await values(page, ".ring-area .member")) == nodes
+
+
+async def note_of(page: Page, node: str) -> list[str]:
+    return await values(page, f'.ring-note[data-key="{node}"] text')
+
+
+@pytest.mark.parametrize(
+    ("network", "nodes", "headline", "peers"),
+    [
+        ("calico", 3, "BGP: 3 sessions are Established.", "2 Established"),
+        ("weave", 4, "Weave's mesh: 6 connections are established.", "3 established"),
+        ("gossip", 8, "SWIM gossip: 8 members are alive.", "7 alive"),
+    ],
+)
+async def test_a_network_at_rest_is_shown_in_its_own_terms(
+    page: Page, network: str, nodes: int, headline: str, peers: str
+) -> None:
+    replay = recording(network, nodes)
+    await show(page, replay.lines)
+    await seek(page, faults(replay)[0] - 0.1)
+    assert await values(page, ".headline") == [headline]
+    assert await values(page, ".standing td:last-child") == [peers] * nodes
+    for node in replay.ring:
+        subnets = replay.find("subnets", node=node)[0]["subnets"]
+        as_number = ["AS 64512"] if network == "calico" else []
+        assert await note_of(page, node) == as_number + subnets
+    assert await page.evaluate(f"({VIOLATIONS})()") == []
+
+
+async def test_hidden_causes_leave_the_blocks_but_not_the_as_numbers(page: Page) -> None:
+    replay = recording("calico", 3)
+    await show(page, await without_causes(page, replay))
+    await seek(page, faults(replay)[0] - 0.1)
+    await page.shows("/26", "Established")
+    assert "64512" not in await page.evaluate("document.body.textContent")
+
+
+async def test_a_lease_agrees_with_the_api_and_runs_out_after_its_node_stops(page: Page) -> None:
+    readings = []
+
+    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
+        await replay.until(lambda: len(replay.find("subnets", node="node-1")) == 2)  # a renewal
+        readings.append((await cluster.node("node-1").subnets(), now()))
+        async with cluster.poweroff("node-1"):
+            await replay.until(lambda: not replay.via("node-0", "node-1"))
+            await asyncio.sleep(1)
+
+    replay = record(scenario, {"network": {"type": "flannel", "leaseDuration": "20s"}}, nodes=2)
+    [([lease], read_at)] = readings
+    await show(page, replay.lines)
+    await seek(page, read_at + lease.expires_in - 4.5)
+    assert await note_of(page, "node-1") == [lease.prefix, "5 s left"]
+    await page.shows("flannel: 2 leases are in use.")
+    [dropped] = replay.find("belief", tone="bad")
+    await seek(page, dropped["t"] + 0.5)
+    assert await note_of(page, "node-1") == [lease.prefix, "lease expired"]
+    await page.shows("node-0 drops the lease of node-1", "1 lease is in use.")
 
 
 async def test_the_legibility_check_finds_violations(page: Page, gossip: Replay) -> None:
@@ -430,8 +493,7 @@ async def test_racks_show_the_routers_and_all_their_sessions(page: Page) -> None
 
 async def test_hidden_causes_leave_the_beliefs_but_not_the_faults(page: Page) -> None:
     replay = recording("gossip", 8)
-    lines = await page.evaluate(f"""import("./model/protocol/symptoms.js").then(
-      ({{ withoutCauses }}) => {json.dumps(replay.lines)}.map(withoutCauses))""")
+    lines = await without_causes(page, replay)
     for cause in ("Injected", "powered off", "podwire heal"):
         assert cause in json.dumps(replay.lines)
         assert cause not in json.dumps(lines)
@@ -480,7 +542,8 @@ async def test_a_history_keeps_its_limit_and_the_state_at_its_start(
       const [bounded, whole] = recorders.map(({{ history }}) => history);
       const [peaks, states] = [{{}}, []];
       const tables = (history, time) => [...history.stateAt(time).members].sort().map(
-        ([name, {{ status, beliefs, routes, timers }}]) => [name, status?.state,
+        ([name, {{ status, subnets, beliefs, routes, timers }}]) => [name, status?.state,
+          subnets?.subnets,
           ...[beliefs, routes, timers].map((table) =>
             [...table].map(([key, each]) => [key, each.state ?? each.via ?? each.until]).sort())]);
       for (const [index, line] of {json.dumps(lines)}.entries()) {{

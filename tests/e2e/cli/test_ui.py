@@ -143,7 +143,7 @@ def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) ->
         ("POST /podwire/probes", {"source": "nobody", "target": "node-0"}, 400, "nobody"),
         ("GET /podwire/actions", None, 405, "only POST"),
         ("GET /podwire/map?protocol=&layers=pods", None, 400, "cannot be combined"),
-        ("GET /podwire/map?protocol=", None, 503, "flannel has no protocol view"),
+        ("GET /podwire/map?protocol=node-9", None, 503, "has no node 'node-9'"),
         ("GET /podwire/map?layers=paint", None, 400, "paint"),
         ("GET /podwire/map?probe=1&step=x", None, 400, "step"),
         ("GET /podwire/map?probe=1", None, 404, "send it again"),

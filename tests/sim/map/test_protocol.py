@@ -24,6 +24,7 @@ from podwire.emulator.map.core.snapshot import View
 from podwire.emulator.map.live import LiveMap
 from podwire.emulator.net.addr import format_ip
 from tests.support.cluster.diagnosis import sh
+from tests.support.paths import ROOT
 from tests.support.protocol_view import Replay, now, stream_of, watching
 
 NETWORKS = {"gossip": "alive", "weave": "established", "calico": "Established"}
@@ -371,7 +372,11 @@ def test_nodes_of_an_earlier_release_are_reported_once(monkeypatch):
 
 @pytest.mark.parametrize(
     ("network", "error"),
-    [("flannel", "flannel has no protocol view"), ("gossip", "has no node 'node-9'")],
+    [
+        (str(ROOT / "examples/own-network/static_routes.py"), "has no protocol view"),
+        ("gossip", "has no node 'node-9'"),
+    ],
+    ids=["custom", "gossip"],
 )
 def test_an_impossible_view_is_rejected(network, error):
     async def scenario(cluster):

@@ -41,6 +41,7 @@
  * @property {string} cluster
  * @property {number[]} versions The IP versions of pods and Services.
  * @property {string} [protocol] The name of the pod network's protocol, if it has a view.
+ * @property {boolean} [is_passive] Whether that protocol has no messages between nodes.
  */
 
 /** The layers, in the order of their keys 1 to 4. */

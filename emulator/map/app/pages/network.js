@@ -123,6 +123,8 @@ export class MapPage {
     const ofPage = { size, causes: this.#hidesCauses ? "hidden" : "" };
     this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace, ofPage));
     if (!this.#frame?.protocol) return;
+    // Without messages, there is too little to replay to justify recording in the background.
+    if (this.#frame.is_passive && query.view !== "protocol") return;
     const { ring } = recorder.history.stateAt(this.#player.time);
     const wanted = protocolQuery(query, this.#frame, ring);
     if (wanted || !this.#events.isShowing) this.#events.show(wanted || "protocol=");

@@ -3,8 +3,20 @@
 /**
  * @typedef {{near: string[], far?: string[], cut?: boolean, one_way?: boolean, text: string}} Link
  * @typedef {{name: string, summary: string, messages: Record<string, string>}} Explanations
- * @typedef {{routers?: string[], sessionTimers?: boolean, hidesCauses?: boolean}} Traits
  * @typedef {Explanations & Traits} Protocol
+ *
+ * @typedef {object} Traits
+ * @property {string[]} [routers]
+ * @property {boolean} [sessionTimers] Whether pairs of nodes have sessions, which own the timers.
+ * @property {boolean} [isPassive] Whether the daemons send no messages to each other.
+ * @property {boolean} [hidesCauses]
+ * @property {Partial<Terms>} [terms]
+ *
+ * @typedef {object} Terms A protocol's own words.
+ * @property {string} unit What the caption counts, such as "session".
+ * @property {string} healthy The normal state of a unit.
+ * @property {string} subnets The title of the nodes' subnets.
+ * @property {string} doubt The legend's text for a peer that does not respond.
  *
  * @typedef {object} Event Which properties it has depends on its kind.
  * @property {string} kind The stream's kinds, and the page's own: opened, ring, gap, resumed.
@@ -22,6 +34,10 @@
  * @property {string} [via]
  * @property {number} [since]
  * @property {number} [until] When a timer expires, or a message's round ends.
+ * @property {string[]} [subnets] The first of a node's `count` subnets.
+ * @property {number} [count]
+ * @property {number} [local_as]
+ * @property {number} [expires_in] The seconds from `t` until a node's lease expires.
  * @property {Link[]} [links]
  * @property {string[]} [others] The injected faults that the ring does not draw.
  * @property {string[]} [nodes]

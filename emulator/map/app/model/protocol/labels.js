@@ -9,11 +9,18 @@ import { RIM, distance, pointAt } from "./geometry.js";
  */
 
 export const LABEL_SIZE = 13;
+export const NOTE_SIZE = 12;
+// The height of a label, and what each further line adds.
 const HEIGHT = 21;
+export const LINE_HEIGHT = 15;
 const PADDING = 7;
 const GAP = 2;
 // The directions in which a node's tag is tried, in radians from the outward one.
 const TURNS = [0, 0.35, -0.35, 0.7, -0.7, 1.1, -1.1, 1.5, -1.5];
+// A note is larger, and may also stand on the inner side.
+const NOTE_TURNS = [...TURNS, 1.9, -1.9, 2.3, -2.3, 2.7, -2.7, Math.PI];
+// The least distance between a note and any other node than its own.
+const NOTE_GAP = 24;
 const NAME_SIZES = [16, 15, 14, 13, 12];
 
 /**
@@ -44,6 +51,13 @@ export function shortNames(names, radius, measure) {
   return { texts: positions, size: 12, isPosition: true, isComplete: false };
 }
 
+/** Returns the distance between a box and a point. */
+const gapTo = ({ x, y, width, height }, /** @type {Point} */ [toX, toY]) =>
+  Math.hypot(
+    Math.max(0, Math.abs(toX - x) - width / 2),
+    Math.max(0, Math.abs(toY - y) - height / 2),
+  );
+
 /** Gives each label the first free place; so the most important ones must come first. */
 export class Labels {
   /** @type {Box[]} */
@@ -64,21 +78,37 @@ export class Labels {
 
   /** Places the first of the texts that fits next to a node, preferably outside the ring. */
   atNode(name, ...texts) {
+    return this.#first(texts, this.#around(name, TURNS));
+  }
+
+  /** The same for a note, which has smaller text, and must not seem to be another node's. */
+  noteAtNode(name, ...texts) {
+    const ring = this.#ring;
+    const others = ring.names.filter((each) => each !== name).map((each) => ring.place(each));
+    const around = this.#around(name, NOTE_TURNS);
+    const placesFor = (width, height) =>
+      around(width, height).filter(([x, y]) =>
+        others.every((other) => gapTo({ x, y, width, height }, other) > ring.radius + NOTE_GAP),
+      );
+    return this.#first(texts, placesFor, NOTE_SIZE);
+  }
+
+  /** Returns the function that lists the places around a node for a box of some size. */
+  #around(name, turns) {
     const { center, radius } = this.#ring;
     const [x, y] = this.#ring.place(name);
     const outward = Math.atan2(y - center[1], x - center[0]);
-    return this.#first(texts, (width) =>
-      TURNS.map((turn) => {
+    return (width, height) =>
+      turns.map((turn) => {
         const [right, down] = [Math.cos(outward + turn), Math.sin(outward + turn)];
         const reach = radius + RIM + GAP;
         // The box's nearest point lies on the ray from the node.
         const side = (part) => Math.max(-1, Math.min(1, 4 * part));
         return [
           x + reach * right + (side(right) * width) / 2,
-          y + reach * down + (side(down) * HEIGHT) / 2,
+          y + reach * down + (side(down) * height) / 2,
         ];
-      }),
-    );
+      });
   }
 
   /**
@@ -134,15 +164,18 @@ export class Labels {
   }
 
   /** @returns {Box | null} */
-  #first(texts, placesFor) {
+  #first(texts, placesFor, size = LABEL_SIZE) {
     for (const text of texts) {
       // With all digits equally wide, a countdown stays in its place.
-      const width = Math.ceil(this.#measure(text.replace(/\d/g, "0"), LABEL_SIZE)) + 2 * PADDING;
-      const boxes = placesFor(width).map(([x, y]) => ({ x, y, width, height: HEIGHT, text }));
+      const lines = text.replace(/\d/g, "0").split("\n");
+      const widths = lines.map((line) => this.#measure(line, size));
+      const width = Math.ceil(Math.max(...widths)) + 2 * PADDING;
+      const height = HEIGHT + (lines.length - 1) * LINE_HEIGHT;
+      const boxes = placesFor(width, height).map(([x, y]) => ({ x, y, width, height, text }));
       const free = boxes.filter((each) => this.#isFree(each));
       const isClear = ({ x, y }) =>
         this.#avoided.every(
-          ([toX, toY]) => Math.abs(toX - x) > width / 2 + GAP || Math.abs(toY - y) > HEIGHT / 2,
+          ([toX, toY]) => Math.abs(toX - x) > width / 2 + GAP || Math.abs(toY - y) > height / 2,
         );
       const box = free.find(isClear) ?? free[0];
       if (!box) continue;
@@ -153,20 +186,16 @@ export class Labels {
   }
 
   /** @param {Box} box */
-  #isFree({ x, y, width, height }) {
+  #isFree(box) {
+    const { x, y, width, height } = box;
     const ring = this.#ring;
-    const gapTo = (/** @type {Point} */ [toX, toY]) =>
-      Math.hypot(
-        Math.max(0, Math.abs(toX - x) - width / 2),
-        Math.max(0, Math.abs(toY - y) - height / 2),
-      );
     const isApart = (other) =>
       Math.abs(other.x - x) >= (other.width + width) / 2 + GAP ||
       Math.abs(other.y - y) >= (other.height + height) / 2 + GAP;
     return (
       Math.min(x, ring.width - x) >= width / 2 + 1 &&
       Math.min(y, ring.height - y) >= height / 2 + 1 &&
-      [...ring.places.values()].every((point) => gapTo(point) >= ring.radius + RIM - 1) &&
+      [...ring.places.values()].every((point) => gapTo(box, point) >= ring.radius + RIM - 1) &&
       this.#taken.every(isApart)
     );
   }

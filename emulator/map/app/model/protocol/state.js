@@ -7,6 +7,7 @@ import { isHeadline, isNotable } from "./events.js";
  *
  * @typedef {object} Member The last events of a node; beliefs and routes are keyed by peer.
  * @property {Event | null} status
+ * @property {Event | null} subnets
  * @property {Event | null} own Its newest update about itself.
  * @property {Map<string, Event>} beliefs
  * @property {Map<string, Event>} causes The first belief of each peer's present state.
@@ -72,6 +73,7 @@ export class ProtocolState {
       const member = this.#member(event.node);
       const { beliefs, causes, routes, timers } = member;
       if (kind === "status") member.status = event;
+      if (kind === "subnets") member.subnets = event;
       if (kind === "note" && event.update) member.own = event;
       if (kind === "reset") [beliefs, causes, routes, timers].forEach((table) => table.clear());
       if (kind === "belief" && event.state !== beliefs.get(peer)?.state)
@@ -119,9 +121,10 @@ export class ProtocolState {
    * @returns {Event[]}
    */
   snapshot() {
-    const tables = [...this.members.values()].flatMap(({ status, beliefs, routes, timers }) => [
-      status,
-      ...[beliefs, routes, timers].flatMap((table) => [...table.values()]),
+    const tables = [...this.members.values()].flatMap((member) => [
+      member.status,
+      member.subnets,
+      ...[member.beliefs, member.routes, member.timers].flatMap((table) => [...table.values()]),
     ]);
     return [this.ring, this.links, this.gap, ...tables]
       .flatMap((event) => (event ? [{ ...event, update: "", text: "" }] : []))
@@ -149,6 +152,7 @@ export class ProtocolState {
   #member(name) {
     const empty = () => ({
       status: null,
+      subnets: null,
       own: null,
       beliefs: new Map(),
       causes: new Map(),

@@ -17,6 +17,8 @@ function symptomOf(event) {
   if (kind === "links") return [];
   if (kind === "status" && (state === "down" || state === "hung"))
     return [{ ...event, state: "silent", text: `${node} reports no events` }];
+  // An AS number is a setting, and a wrong one would stand out.
+  if (kind === "subnets") return [{ ...event, local_as: undefined }];
   // The error of a session names the setting that its peer rejects.
   return [kind === "belief" ? { ...event, text: text.split("; last error: ")[0] } : event];
 }

@@ -1,5 +1,6 @@
 // The legend of the ring, drawn with the ring's own shapes and classes.
 
+import { termsOf } from "../../model/protocol/standing.js";
 import { tree } from "../patch.js";
 import { arc, arrow, cross, disc, line } from "./shapes.js";
 
@@ -24,19 +25,19 @@ const member = (attributes, ...shapes) =>
 /**
  * Returns the entries; those about updates only if the protocol has sent any.
  *
+ * @param {import("../../model/protocol/events.js").Protocol | null} protocol
  * @param {string} naming What the text in a node means, if that is not its name.
  * @param {boolean} hasUpdates
  * @param {boolean} hasTiers Whether the lines are sessions, and not routes.
  */
-export function legendEntries(naming, hasUpdates, hasTiers) {
+export function legendEntries(protocol, naming, hasUpdates, hasTiers) {
   const rim = [
     arc(CENTER, 7, 0, 0.35, "rim bad"),
     arc(CENTER, 7, 0.35, 0.6, "rim warn"),
     arc(CENTER, 7, 0.6, 1, "rim good"),
   ];
-  return [
-    entry("rim: what others believe", "nodes", member({}, ...rim)),
-    entry("suspects directly", "doubts", group("warn", ...arrow(LINE, 10))),
+  const ofMessages = [
+    entry(termsOf(protocol).doubt, "doubts", group("warn", ...arrow(LINE, 10))),
     entry("timer", "nodes", arc(CENTER, 7, 0.3, 1, "timer")),
     hasUpdates && entry("knows the update", "nodes", member({ "data-knows": true })),
     hasUpdates && entry("passed it on", "spread", ...arrow(LINE, 9)),
@@ -46,10 +47,14 @@ export function legendEntries(naming, hasUpdates, hasTiers) {
       group("routine", line(LINE.slice(0, 2)), disc(CENTER, 2.5, "head")),
     ),
     entry("lost", "messages", group("lost bad", line(LINE.slice(0, 2)), cross([20, 9], 4))),
+  ];
+  return [
+    entry("rim: what others believe", "nodes", member({}, ...rim)),
+    ...(protocol?.isPassive ? [] : ofMessages),
     hasTiers && entry("session", "sessions", group("good", line(LINE))),
     hasTiers && entry("session down", "sessions", group("bad", line(LINE))),
     !hasTiers && entry("direct route", "direct", line(LINE)),
-    !hasTiers && entry("detour", "detours", ...arrow(LINE, 11)),
+    !hasTiers && !protocol?.isPassive && entry("detour", "detours", ...arrow(LINE, 11)),
     entry("really cut", "faults", line(LINE, "cut")),
     entry("not cut", "faults", line(LINE, "intact")),
     entry("really stopped", "nodes", member({ "data-status": "down" })),

@@ -2,6 +2,7 @@
 
 import { isHeadline, isNotable, shownAt } from "../../model/protocol/events.js";
 import { focusOf } from "../../model/protocol/focus.js";
+import { healthyText } from "../../model/protocol/standing.js";
 import {
   detourText,
   detoursOf,
@@ -19,6 +20,7 @@ import { counted } from "../../model/text.js";
 import { nothing, section } from "../network/parts.js";
 import { clock } from "../network/timeline.js";
 import { tree } from "../patch.js";
+import { standingTable } from "./standing.js";
 
 /**
  * @typedef {import("../../model/history.js").History} History
@@ -150,9 +152,10 @@ export function caption(history, time, observer) {
   const sentence = (name, { tone = "neutral", text = "" }) =>
     tree("p", { class: `${name} ${tone}` }, ...words(text));
   const [truth] = truthsOf(state);
+  const healthy = healthyText(state, observer, history.protocol);
   const calm = {
     tone: truth || history.protocol?.hidesCauses ? "neutral" : "good",
-    text: `${history.protocol?.name}: no node doubts another.`,
+    text: `${history.protocol?.name}: ${healthy}`,
   };
   const headline = focusOf(state, time);
   const latest = history
@@ -167,7 +170,7 @@ export function caption(history, time, observer) {
   if (observer) {
     const age = state.isUp(observer) ? "believes" : "last believed";
     first = { tone: "observer", text: `The cluster as ${observer} ${age} it to be.` };
-    detail = fact === calm ? { tone: "good", text: `${observer} doubts no other node.` } : fact;
+    detail = fact === calm ? { tone: "good", text: healthy } : fact;
   }
   if (state.gap || !upNodes(state).length)
     [first, detail] = [
@@ -249,6 +252,7 @@ export function eventsTab(history, time, observer, onSeek) {
     tree("dd", {}, text),
   ]);
   return [
+    standingTable(state, history.protocol, time),
     tree(
       "details",
       { class: "primer", open: !state.log.length },
@@ -264,7 +268,7 @@ export function eventsTab(history, time, observer, onSeek) {
     ),
     section(
       observer ? `What ${observer} believes` : "What the nodes believe",
-      facts.length ? factList(facts) : nothing("No doubts, and no detours."),
+      facts.length ? factList(facts) : nothing(healthyText(state, observer, history.protocol)),
       routers &&
         nothing("Routers that do not speak this protocol are only in the Cluster view."),
       omitted > 0 &&

@@ -11,6 +11,7 @@ import { detourLines, directLines, doubtLines, spreadLines } from "./lines.js";
 import { messageLines } from "./messages.js";
 import { nodeShapes, tagBeliefs, tagStoppedNodes } from "./nodes.js";
 import { sessionLines } from "./sessions.js";
+import { sessionNotes, subnetNotes } from "./standing.js";
 
 /**
  * @typedef {object} Drawing What the parts of the picture are drawn from.
@@ -66,9 +67,12 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const doubts = doubtLines(drawing);
   const detours = detourLines(drawing);
   const messages = messageLines(drawing, history, isStill);
+  const notes = subnetNotes(drawing);
+  if (history.protocol?.sessionTimers) notes.push(...sessionNotes(drawing));
   const layers = {
     direct: ring.tiers ? [] : directLines(drawing),
     sessions,
+    notes,
     spread: spreadLines(drawing),
     ...{ faults, messages, detours, doubts },
     nodes: nodeShapes(drawing),

@@ -75,11 +75,15 @@ export const centeredText = ([x, y], size, text) =>
  *
  * @param {Point} point
  */
-export function centeredLines([x, y], size, text) {
+export function centeredLines([x, y], size, text, pitch = size) {
   const lines = text.split("\n");
-  const top = y - ((lines.length - 1) * size) / 2;
-  return lines.map((each, index) => centeredText([x, top + index * size], size, each));
+  const top = y - ((lines.length - 1) * pitch) / 2;
+  return lines.map((each, index) => centeredText([x, top + index * pitch], size, each));
 }
+
+/** @param {import("../../model/protocol/labels.js").Box} box */
+export const frameOf = ({ x, y, width, height }) =>
+  tree("rect", { x: round(x - width / 2), y: round(y - height / 2), width, height, rx: 6 });
 
 /**
  * Returns a label, or nothing if it has found no place.
@@ -88,12 +92,6 @@ export function centeredLines([x, y], size, text) {
  */
 export function pill(box, size, name) {
   if (!box) return null;
-  const { x, y, width, height, text } = box;
-  const frame = { x: round(x - width / 2), y: round(y - height / 2), width, height, rx: 6 };
-  return tree(
-    "g",
-    { class: `tag-box ${name}` },
-    tree("rect", frame),
-    centeredText([x, y], size, text),
-  );
+  const { x, y, text } = box;
+  return tree("g", { class: `tag-box ${name}` }, frameOf(box), centeredText([x, y], size, text));
 }

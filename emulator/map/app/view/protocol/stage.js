@@ -66,7 +66,8 @@ export function protocolView({ onChoose, onSeek }) {
     words.ariaLive = isPaused ? "polite" : "off";
     patch(words, ...caption(history, time, observer));
     const note = isComplete ? "" : naming;
-    patch(legend, ...legendEntries(note, state.updates.size > 0, Boolean(ring.tiers)));
+    const hasUpdates = state.updates.size > 0;
+    patch(legend, ...legendEntries(history.protocol, note, hasUpdates, Boolean(ring.tiers)));
     patch(narration, ...eventsTab(history, time, observer, onSeek));
   }
 
