@@ -41,6 +41,9 @@ def test_every_offered_interface_is_captured_and_a_capture_outlasts_a_crash():
             async with stream(f"packets={query}") as lines:
                 assert "'gone'" in (await anext(lines))["problem"]
 
+        async with stream("packets=node-0&peer=controlplane") as lines:
+            await first_with(lines, "> 6443")
+
         async with stream("packets=node-0&peer=node-1") as lines:
             await first_with(lines, "KEEPALIVE")
             async with cluster.crash("node-0"):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.node.fabric.core.neighbors import Neighbor, lane_ports, neighbors
 from podwire.emulator.net.stack.devices.underlay import vxlan_source_port
-from podwire.emulator.net.wire import ethernet, ipv4
+from podwire.emulator.net.wire import ethernet, ip, ipv4
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -45,22 +45,28 @@ class Neighbors:
         self._sockets = sockets
         own = topology.by_name[point.machine]
         self._own_addresses = {nic.name: nic.addresses[0].ip for nic in own.interfaces}
+        # The servers share the gateway's MAC address, so their IP addresses identify them.
+        peer = topology.by_name.get(point.peer)
+        self._server_addresses = peer.addresses if peer and peer.kind == "server" else ()
+        self._macs: dict[str, bytes] = {}
         self._by_mac: dict[bytes, tuple[str, Neighbor]] = {}
         for machine in topology.machines:
             for neighbor in neighbors(own, machine):
                 if neighbor.nic == point.interface and machine is not own and not point.pod:
+                    self._macs[machine.name] = neighbor.mac
                     self._by_mac[neighbor.mac] = machine.name, neighbor
 
     def __contains__(self, machine: str) -> bool:
-        return any(name == machine for name, _ in self._by_mac.values())
+        return machine in self._macs
 
     def is_on_link(self, frame: bytes, *, outbound: bool) -> bool:
         """Return whether a frame is from or to the point's peer; without one, all frames are."""
         if not self._point.peer:
             return True
+        if self._server_addresses:
+            return _other_ip(frame, outbound) in self._server_addresses
         mac = _other_mac(frame, outbound)
-        name, _ = self._by_mac.get(mac, ("", None))
-        return name == self._point.peer or ethernet.is_group(mac)
+        return mac == self._macs[self._point.peer] or ethernet.is_group(mac)
 
     def datagram_of(self, frame: bytes, vxlan_port: int, *, outbound: bool) -> HostDatagram | None:
         """Return the datagram of a frame between two processes.
@@ -79,6 +85,13 @@ class Neighbors:
         for_vxlan, for_others = lane_ports(neighbor.lane, (target.vxlan_port, target.carrier_port))
         port = for_vxlan if is_vxlan else for_others
         return HostDatagram(sender, source.host, receiver, target.host, port, is_vxlan)
+
+
+def _other_ip(frame: bytes, outbound: bool) -> int | None:
+    packet = frame[ethernet.HEADER_LEN :]
+    if ethernet.ethertype(frame) not in ethernet.IP_ETHERTYPES or not ip.has_header(packet):
+        return None
+    return ip.destination(packet) if outbound else ip.source(packet)
 
 
 def _other_mac(frame: bytes, outbound: bool) -> bytes:
