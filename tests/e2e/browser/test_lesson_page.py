@@ -107,6 +107,8 @@ async def begin_overlay(page: Page) -> None:
     await page.until(f"{FITS_PANE} && {SMALLEST_TEXT_PX} >= 12")
     assert "HARDENING" not in await page.evaluate(f"{MAP}.body.textContent")
     await press_on_map(page, "#tab-packets")
+    await on_map(page, "#capture-state.good")
+    await run(page, "ping -c 1 -W 1 node-1")
     await press_on_map(page, ".packet-list [role=rowgroup] > :first-child")
     # In a browser, no real datagram carries the frame.
     assert await on_map(page, ".packet-layers b", ".textContent") == ["Ethernet"]
