@@ -24,8 +24,10 @@ ERA_READERS: Final = {
     "agents/node/commands.py",
 }
 ERA_IDENTIFIERS: Final = {"ERAS", "find_era", "KUBEADM_2018", "COREOS_2017"}
-# They write cluster files for people who come from kind and k3d.
-CLUSTER_FILE_WRITERS: Final = {
+# They choose a network as a user does: for the demo's clusters, and in the cluster files of people
+# who come from kind and k3d.
+NETWORK_CHOOSERS: Final = {
+    "emulator/cli/lifecycle/demo_overview.py",
     "emulator/cluster/spec/other_tools.py",
     "emulator/cluster/spec/kind_config/translation.py",
 }
@@ -51,5 +53,5 @@ def identified_eras(file: SourceFile) -> Iterator[ast.AST]:
 def network_names(file: SourceFile) -> Iterator[ast.AST]:
     """Ask the pod network through its interface; only its own package knows its name."""
     is_shared = file.path.startswith(("emulator/", "agents/node/"))
-    if is_shared and file.path not in CLUSTER_FILE_WRITERS:
+    if is_shared and file.path not in NETWORK_CHOOSERS:
         yield from (node for node in file.nodes(ast.Constant) if node.value in networks.NAMES)
