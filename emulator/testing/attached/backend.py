@@ -169,6 +169,9 @@ class Attached(RealTime):
         for name in outcome.removed:
             text = f"cluster {self._name!r}: removed {name}, which an earlier attached test left"
             print(printable(text), file=sys.stderr)
+        for name, doubt in outcome.doubted.items():
+            text = f"cluster {self._name!r}: removed the test's {name}, although {doubt}"
+            print(printable(text), file=sys.stderr)
         problems = outcome.problems
         for problem in problems[:MAX_NAMED]:
             show_warning(f"cluster {self._name!r}: {problem}", RuntimeWarning)

@@ -26,7 +26,7 @@ from podwire.emulator.testing.attached.entries import (
     undo_order,
 )
 from podwire.emulator.testing.attached.faults import faults_left_by, heal_left
-from podwire.emulator.testing.attached.keeping import reasons_to_keep
+from podwire.emulator.testing.attached.keeping import doubts_about, reasons_to_keep
 from podwire.emulator.testing.attached.ledger import Ledger
 from podwire.emulator.testing.attached.survey import candidates_of, possible_dependents
 from podwire.emulator.testing.commands import run_on_node
@@ -49,6 +49,8 @@ class Outcome:
 
     # What earlier runs had left, and is now gone.
     removed: list[str] = field(default_factory=list)
+    # The objects of the detaching run that are gone despite a sign of use, with that sign.
+    doubted: dict[str, str] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
 
 
@@ -118,6 +120,7 @@ class _Step:
         self._machines = [each.entry for each in items if isinstance(each.entry, FailedMachine)]
         # Why objects must stay, by UID.
         self._kept: dict[str, str] = {}
+        self._doubts: dict[str, str] = {}
 
     async def run(self, of_runs: set[str]) -> None:
         """``of_runs`` has the UIDs of all objects that still belong to a run."""
@@ -156,6 +159,7 @@ class _Step:
             others = await possible_dependents(self._client, is_late=is_late)
             others = [obj for obj in others if uid_of(obj) not in of_runs]
             self._kept = reasons_to_keep(candidates, others)
+            self._doubts = doubts_about(candidates, others)
         # A StatefulSet's claims have no entries that would report them.
         for claim in claims:
             if reason := self._kept.get(uid_of(claim)):
@@ -167,14 +171,20 @@ class _Step:
         """Undo an entry, and erase it unless a later attempt can succeed."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                if await self._undo(item.entry) and item.is_late:
-                    self._outcome.removed.append(describe(item.entry))
+                if await self._undo(item.entry):
+                    self._report_removed(item)
         except removal.KeptError as error:
             self._report_kept(item.entry, str(error))
         except (PodwireError, OSError) as error:
             self._report_failure(item, error)
             return
         item.ledger.erase(item.key)
+
+    def _report_removed(self, item: _Item) -> None:
+        if item.is_late:
+            self._outcome.removed.append(describe(item.entry))
+        elif isinstance(item.entry, Created) and item.entry.uid in self._doubts:
+            self._outcome.doubted[describe(item.entry)] = self._doubts[item.entry.uid]
 
     def _report_kept(self, entry: Entry, reason: str) -> None:
         self._outcome.problems.append(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.changes.merge import merged
 from podwire.emulator.kube.client.meta import created_at, uid_of
-from podwire.emulator.testing.attached.writers import writes_between
+from podwire.emulator.testing.attached.writers import with_write, writes_between
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -42,7 +42,7 @@ class Created:
 
     def followed_by(self, before: Object, after: Object) -> Created:
         """Add another write, given as the object before and after it."""
-        return replace(self, writes={**self.writes, **writes_between(before, after)})
+        return replace(self, writes=with_write(self.writes, before, after))
 
     def find(self, candidates: Iterable[Object]) -> Object | None:
         """Return the run's object; None if it is absent, or could be somebody else's."""

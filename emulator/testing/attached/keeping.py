@@ -10,7 +10,9 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.changes.records import key_of, object_of
 from podwire.emulator.kube.client.meta import created_at, is_deleting, uid_of
 from podwire.emulator.testing.attached import writers
 
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.changes.records import ObjectChange
 
 CLAIM: Final = "PersistentVolumeClaim"
 # The kind that a field refers to, either with a name or with an object that has a ``name``.
@@ -48,6 +51,7 @@ class Candidate(NamedTuple):
     writes: writers.Writes
     is_late: bool
     may_have_files: bool = False
+    is_changed_only_by_pods: bool = False
 
 
 def reasons_to_keep(candidates: Sequence[Candidate], others: Iterable[Object]) -> dict[str, str]:
@@ -67,6 +71,7 @@ def reasons_to_keep(candidates: Sequence[Candidate], others: Iterable[Object]) -
         user = objects[pending.pop()]
         needed = [uid for key in _references(user, namespace_of(user)) for uid in by_name[key]]
         needed += [uid for uid, each in claims.items() if is_claim_of(user, each)]
+        needed += [uid for uid, each in doomed.items() if _selects(user, each.obj)]
         for uid in (*needed, *owners_of(user)):
             if uid in staying or uid not in objects:
                 continue
@@ -77,6 +82,41 @@ def reasons_to_keep(candidates: Sequence[Candidate], others: Iterable[Object]) -
             staying.add(uid)
             pending.append(uid)
     return reasons
+
+
+def doubts_about(candidates: Sequence[Candidate], others: Iterable[Object]) -> dict[str, str]:
+    """Return, by UID, the signs of use that can be the test's as well as the user's."""
+    services = [obj for obj in others if obj["kind"] == "Service" and not owners_of(obj)]
+    doubts = {}
+    for each in candidates:
+        if writers.is_changed_by_others(each.obj, each.writes):
+            doubts[uid_of(each.obj)] = "another client has changed it"
+        for service in services:
+            if _selects(service, each.obj) and created_at(service) >= created_at(each.obj):
+                doubts[uid_of(each.obj)] = f"service/{name_of(service)} selects it"
+    return doubts
+
+
+def is_changed_only_by_pods(obj: Object, journal: Iterable[ObjectChange]) -> bool:
+    """Return whether service accounts have made all updates, as with kubectl in a test's Job."""
+    actors: list[str] = []
+    for change in journal:
+        if key_of(object_of(change)) != key_of(obj):
+            continue
+        if change["before"] is None:
+            actors.clear()  # those of an earlier object with this name
+        else:
+            actors.append(change["actor"])
+    return bool(actors) and all(each.startswith("system:serviceaccount:") for each in actors)
+
+
+def _selects(service: Object, obj: Object) -> bool:
+    """Return whether the first object is a Service for a pod, or for the pods of a workload."""
+    if service["kind"] != "Service" or namespace_of(service) != namespace_of(obj):
+        return False
+    pod = obj if obj["kind"] == "Pod" else dig(obj, "spec", "template")
+    labels = dig(pod, "metadata", "labels")
+    return isinstance(labels, dict) and service_selects(dig(service, "spec", "selector"), labels)
 
 
 def owners_of(obj: Object) -> set[str]:
@@ -97,8 +137,8 @@ def is_claim_of(workload: Object, claim: Object) -> bool:
 
 def _own_reason(candidate: Candidate) -> str:
     obj, writes = candidate.obj, candidate.writes
-    if writers.is_applied_or_edited_by_others(obj, writes):
-        return "somebody else has applied or edited it"
+    if writers.is_changed_by_hand(obj, writes) and not candidate.is_changed_only_by_pods:
+        return "somebody else has changed it with kubectl or Helm"
     if not candidate.is_late:
         return ""
     if writers.is_changed_by_others(obj, writes):
@@ -116,12 +156,22 @@ def _is_work(obj: Object) -> bool:
 
 def _protects(user: Object, candidate: Candidate) -> bool:
     """Return whether somebody else's object keeps a candidate that it depends on."""
+    if _selects(user, candidate.obj) and not owners_of(user):
+        return _is_made_for(user, candidate)
     if candidate.is_late:
         return True
     if owners_of(user):
         return False
     # A test may supply what an older workload lacks, and then takes it away again.
     return candidate.obj["kind"] == CLAIM or created_at(user) >= created_at(candidate.obj)
+
+
+def _is_made_for(service: Object, candidate: Candidate) -> bool:
+    """Return whether the user has added a Service; a test may also serve behind an older one."""
+    if created_at(service) == created_at(candidate.obj):  # timestamps have whole seconds
+        return writers.is_from_kubectl_expose(service)
+    is_newer = created_at(service) > created_at(candidate.obj)
+    return is_newer and (candidate.is_late or writers.is_written_by_hand(service))
 
 
 def _references(value: Any, namespace: str, field: str = "") -> Iterator[tuple[str, str, str]]:

@@ -8,13 +8,15 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.core.volumes import directory_of
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.changes.reading import read_journal
 from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import annotations_of, uid_of
 from podwire.emulator.kube.client.placement import SELECTED_NODE
-from podwire.emulator.testing.attached.keeping import CLAIM, Candidate
+from podwire.emulator.testing.attached.keeping import CLAIM, Candidate, is_changed_only_by_pods
 from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.removal import claims_of
+from podwire.emulator.testing.attached.writers import is_changed_by_hand
 from podwire.emulator.testing.commands import run_on_node
 from podwire.emulator.testing.objects import Objects
 
@@ -34,6 +36,7 @@ _USUAL_DEPENDENTS: Final = (
     resource.JOBS,
     resource.CRONJOBS,
     resource.PERSISTENTVOLUMECLAIMS,
+    resource.SERVICES,
 )
 
 
@@ -47,7 +50,11 @@ async def candidates_of(
     found = []
     for each in (obj, *await claims_of(client, obj)):
         has_files = is_late and each["kind"] == CLAIM and not await _is_empty(client, status, each)
-        found.append(Candidate(each, entry.writes if each is obj else {}, is_late, has_files))
+        writes = entry.writes if each is obj else {}
+        by_pods = False
+        if not is_late and is_changed_by_hand(each, writes):
+            by_pods = is_changed_only_by_pods(each, (await read_journal(client)).changes)
+        found.append(Candidate(each, writes, is_late, has_files, by_pods))
     return found
 
 

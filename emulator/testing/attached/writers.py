@@ -25,6 +25,8 @@ LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _TEST_API: Final = ("podwire", "podwire-test")
 # How the field managers of the cluster's own programs begin.
 _AGENTS: Final = ("kube-", "kubelet", "calico", "metallb")
+# The same for the tools that people use.
+_TOOLS: Final = ("kubectl", "helm")
 
 
 def _records(obj: Object) -> list[Object]:
@@ -50,13 +52,22 @@ def _identity(record: Object) -> str:
 
 
 def _digest(record: Object) -> str:
-    return hashlib.sha256(json.dumps(record, sort_keys=True).encode()).hexdigest()[:16]
+    """Return a record's hash, and after a space its time."""
+    hashed = hashlib.sha256(json.dumps(record, sort_keys=True).encode()).hexdigest()[:16]
+    return f"{hashed} {record.get('time', '')}"
 
 
 def writes_between(before: Object, after: Object) -> Writes:
     """Return the traces of the request that has turned one version of an object into the other."""
     earlier = _records(before)
     return {_identity(each): _digest(each) for each in _records(after) if each not in earlier}
+
+
+def with_write(own: Writes, before: Object, after: Object) -> Writes:
+    """Add a request's traces; a record from which it only took fields stays somebody else's."""
+    foreign = {_identity(each) for each in _records(before) if own and _identity(each) not in own}
+    traces = writes_between(before, after)
+    return {**own, **{key: traces[key] for key in traces if key not in foreign}}
 
 
 def _foreign_records(obj: Object, own: Writes) -> list[Object]:
@@ -70,10 +81,22 @@ def is_changed_by_others(obj: Object, own: Writes) -> bool:
     return bool(_foreign_records(obj, own))
 
 
-def is_applied_or_edited_by_others(obj: Object, own: Writes) -> bool:
-    """Return whether ``kubectl apply`` or ``edit`` was used on an object, but not by the run."""
-    new = [each for each in _records(obj) if own and _identity(each) not in own]
-    return any(_is_kubectl_apply(each) or _manager(each) == "kubectl-edit" for each in new)
+def is_changed_by_hand(obj: Object, own: Writes) -> bool:
+    """Return whether a person's tool has certainly written to an object outside the run."""
+    for record in _records(obj) if own else ():
+        if record.get("subresource", "") not in ("", "scale"):
+            continue  # a run does not record its own writes to these
+        known = own.get(_identity(record))
+        # A record also changes when it loses a field, but then it keeps its time.
+        is_new = known is None or record.get("time", "") > known.partition(" ")[2]
+        if is_new and _manager(record).startswith(_TOOLS):
+            return True
+    return False
+
+
+def is_from_kubectl_expose(obj: Object) -> bool:
+    """Return whether a Service was derived from an object that already existed."""
+    return any(_manager(each) == "kubectl-expose" for each in _records(obj))
 
 
 def is_applied_with_kubectl(obj: Object) -> bool:
@@ -92,7 +115,7 @@ def is_written_by_hand(obj: Object) -> bool:
     copies_annotations = obj.get("kind") == "ControllerRevision"
     if dig(obj, "metadata", "annotations", LAST_APPLIED) and not copies_annotations:
         return True
-    return any(_manager(each).startswith(("kubectl", "helm")) for each in _records(obj))
+    return any(_manager(each).startswith(_TOOLS) for each in _records(obj))
 
 
 def with_applied_values(restored: Object, current: Object, left: Object, own: Writes) -> Object:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import linecache
 import os
 import signal
 import sys
@@ -283,6 +284,22 @@ async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: Use
         await cluster.__aexit__()
     user.kubectl("get", "configmap", "notes", "-n", "lab")
     user.kubectl("delete", "namespace", "lab")
+
+
+async def test_detaching_keeps_what_the_user_has_changed(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster = Cluster.attach(user.name).start()
+    await cluster.apply([config_map(name, a="1") for name in ("by-test", "by-user", "unclear")])
+    await cluster.exec("node-0", "kubectl", "label", "configmap/by-test", "a=b", check=True)
+    user.kubectl("label", "configmap/by-user", "a=b")
+    user.kubectl("label", "configmap/unclear", "a=b", "--field-manager=operator")
+    with pytest.warns(RuntimeWarning, match="did not remove configmaps/by-user") as caught:
+        await cluster.__aexit__()
+    assert not linecache.getline(caught[0].filename, caught[0].lineno)
+    [printed] = capsys.readouterr().err.splitlines()
+    assert "removed the test's configmaps/unclear" in printed
+    user.kubectl("delete", "configmap/by-user")
 
 
 async def test_what_two_runs_share_stays_until_both_have_ended(user: User) -> None:

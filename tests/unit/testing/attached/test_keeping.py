@@ -7,10 +7,17 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.testing.attached.keeping import CLAIM, Candidate, reasons_to_keep
+from podwire.emulator.testing.attached.keeping import (
+    CLAIM,
+    Candidate,
+    doubts_about,
+    is_changed_only_by_pods,
+    reasons_to_keep,
+)
 from podwire.emulator.testing.attached.writers import (
     LAST_APPLIED,
     with_applied_values,
+    with_write,
     writes_between,
 )
 
@@ -39,7 +46,9 @@ def of_run(obj: Object, *, is_late: bool = True) -> Candidate:
     [
         ({"manager": "kubectl-client-side-apply", "fieldsV1": MANIFEST}, True, True),
         ({"manager": "kubectl", "operation": "Apply"}, True, True),
-        ({"manager": "kubectl", "subresource": "scale"}, False, True),
+        ({"manager": "kubectl", "subresource": "scale"}, True, True),
+        ({"manager": "kubectl-patch"}, True, True),
+        ({"manager": "kubectl-debug", "subresource": "ephemeralcontainers"}, False, True),
         ({"manager": "operator"}, False, True),
         ({"manager": "podwire", "operation": "Apply", "time": "later"}, False, True),
         ({"manager": "operator", "subresource": "status"}, False, False),
@@ -53,6 +62,59 @@ def test_a_write_keeps_an_object_depending_on_its_author(
         candidate = of_run(made("Deployment", "shop"), is_late=is_late)
         candidate.obj["metadata"]["managedFields"].append(record)
         assert bool(reasons_to_keep([candidate], [])) == stays
+        assert bool(doubts_about([candidate], [])) == stays_later
+
+
+def test_the_runs_own_kubectl_command_keeps_an_object_only_if_somebody_repeats_it() -> None:
+    candidate = of_run(made("ConfigMap", "shop", by="kubectl-patch"), is_late=False)
+    [record] = candidate.obj["metadata"]["managedFields"]
+    record["fieldsV1"] = {}  # an operator has taken its field
+    assert not reasons_to_keep([candidate], [])
+    record["time"] = "2026-01-01T00:00:01Z"
+    assert reasons_to_keep([candidate], [])
+
+
+def test_a_later_write_of_the_run_does_not_hide_the_users() -> None:
+    created, before, after = (made("ConfigMap", "shop") for _ in range(3))
+    before["metadata"]["managedFields"].append({"manager": "kubectl-patch", "fieldsV1": MANIFEST})
+    after["metadata"]["managedFields"].append({"manager": "kubectl-patch"})
+    writes = with_write(writes_between({}, created), before, after)
+    assert reasons_to_keep([Candidate(after, writes, is_late=False)], [])
+
+
+def test_the_journal_tells_kubectl_in_a_pod_from_the_users() -> None:
+    obj = made("ConfigMap", "shop") | {"apiVersion": "v1"}
+    creation = {"actor": "admin", "before": None, "after": obj}
+    by_user = creation | {"before": obj}
+    by_pod = by_user | {"actor": "system:serviceaccount:lab:job"}
+    assert is_changed_only_by_pods(obj, [by_user, creation, by_pod])
+    assert not is_changed_only_by_pods(obj, [creation, by_user, by_pod])
+    assert not is_changed_only_by_pods(obj, [])
+
+
+@pytest.mark.parametrize(
+    ("by", "year", "stays_on_detaching", "stays_later"),
+    [
+        ("kubectl-create", 2027, True, True),
+        ("operator", 2027, False, True),
+        ("kubectl-expose", 2026, True, True),
+        ("kubectl-create", 2026, False, False),
+        ("kubectl-expose", 2025, False, False),
+    ],
+)
+def test_a_new_service_keeps_the_workload_that_it_selects(
+    by: str, year: int, stays_on_detaching: bool, stays_later: bool
+) -> None:
+    service = made("Service", "mine", by, selector={"app": "shop"})
+    service["metadata"]["creationTimestamp"] = f"{year}-01-01T00:00:00Z"
+    workloads = [
+        made("Deployment", name, template={"metadata": {"labels": {"app": name}}})
+        for name in ("shop", "other")
+    ]
+    for is_late, stays in ((False, stays_on_detaching), (True, stays_later)):
+        candidates = [of_run(each, is_late=is_late) for each in workloads]
+        assert [*reasons_to_keep(candidates, [service])] == (["shop"] if stays else [])
+        assert bool(doubts_about(candidates, [service])) == (year >= 2026)
 
 
 def test_an_apply_that_the_user_may_have_repeated_stays_only_in_a_late_cleanup() -> None:
