@@ -104,7 +104,7 @@ class CalicoConf:
         """Read a .conflist; raises CniError naming the file."""
         try:
             document = json.loads(text)
-            plugin = document["plugins"][0]
+            plugin = _first_plugin(document)
             ipam, feature = plugin.get("ipam") or {}, plugin.get("feature_control") or {}
             kind, ipam_kind = plugin["type"], ipam.get("type")
             conf = cls(
@@ -117,12 +117,28 @@ class CalicoConf:
                 bool(feature.get("ip_addrs_no_ipam")),
                 bool(feature.get("floating_ips")),
             )
-        except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
-            raise CniError(f"error parsing configuration list {path}: {error!r}") from None
+        except (ValueError, TypeError, OverflowError, RecursionError) as error:
+            raise CniError(f"error parsing configuration list {path}: {error}") from None
         for wanted, got in (("calico", kind), ("calico-ipam", ipam_kind)):
             if got != wanted:
                 raise CniError(f'failed to find plugin "{got}" in path [/opt/cni/bin]')
         return conf
+
+
+def _first_plugin(document: Any) -> dict[str, Any]:
+    """Return the first plugin of a .conflist; raises ValueError naming what is wrong."""
+    if not isinstance(document, dict) or "name" not in document:
+        raise ValueError("no 'name'")
+    plugins = document.get("plugins")
+    if not isinstance(plugins, list) or not plugins:
+        raise ValueError("no plugins")
+    plugin = plugins[0]
+    if not isinstance(plugin, dict) or "type" not in plugin:
+        raise ValueError("missing 'type' in the first plugin")
+    for key in ("ipam", "feature_control"):
+        if plugin.get(key) and not isinstance(plugin[key], dict):
+            raise ValueError(f"'{key}' must be an object")
+    return plugin
 
 
 def host_interface(namespace: str, pod: str) -> str:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.calico import resource_client
-from podwire.agents.calico.cni.core.conf import CONF_FILE, NODENAME_FILE, host_interface
+from podwire.agents.calico.cni.core.conf import CONF_FILE, NODENAME_FILE, CalicoConf, host_interface
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.ipam.core.model import IpamConfig
 from podwire.agents.calico.node import tunnel
@@ -665,3 +665,18 @@ async def test_an_api_server_error_leaves_no_sandbox_state(node: Node) -> None:
     with pytest.raises(UsageError):
         await node.add(Pod("one"))
     assert not list((node.root / "var/lib/calico/sandboxes").glob("*.json"))
+
+
+@pytest.mark.parametrize(
+    ("plugins", "problem"),
+    [
+        ("[null]", "missing 'type'"),
+        ("{}", "no plugins"),
+        ('[{"type": "calico", "ipam": 1}]', "'ipam' must be an object"),
+    ],
+)
+def test_a_malformed_configuration_is_described_in_its_own_terms(
+    plugins: str, problem: str
+) -> None:
+    with pytest.raises(CniError, match=f"list /file: {problem}"):
+        CalicoConf.parse(f'{{"name": "x", "plugins": {plugins}}}', "/file")
