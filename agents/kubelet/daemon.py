@@ -24,7 +24,7 @@ from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
 from podwire.agents.kubelet.own_node import READY_POLL_S, OwnNode
 from podwire.agents.kubelet.pod_content import PodContent
-from podwire.agents.kubelet.sandbox import complaint_of
+from podwire.agents.kubelet.sandbox import complaint_of, config_error_of
 from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.base.clock_jumps import clock_jumps
 from podwire.emulator.base.errors import PodwireError
@@ -383,6 +383,10 @@ class Kubelet:
             live = [each for worker in self.workers.values() for each in worker.sandbox_ids]
             if dead := await self._collect(live):
                 self._role.log.info("released the addresses of %d failed sandboxes", len(dead))
+
+    def cni_error(self) -> str | None:
+        """Return why the CNI configuration cannot be read; None if it can."""
+        return config_error_of(self._plugin, self.config)
 
     async def _collect(self, live: list[str]) -> tuple[str, ...]:
         """Clean up the other sandboxes and return their IDs; a failure leaves them for later."""

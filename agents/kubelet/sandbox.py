@@ -63,6 +63,15 @@ def complaint_of(plugin: PodNetwork, config: KubeletConfig) -> str | None:
         return f"cni config cannot be read: {message_on_machine(error, config.state_dir)}"
 
 
+def config_error_of(plugin: PodNetwork, config: KubeletConfig) -> str | None:
+    """Return the error of a damaged file; None also if the plugin is only waiting."""
+    try:
+        plugin.ready()
+    except (PodwireError, OSError) as error:
+        return message_on_machine(error, config.state_dir)
+    return None
+
+
 @dataclass(slots=True)
 class Sandbox:
     """The sandbox of one pod; ``netns`` is empty for pods with hostNetwork."""

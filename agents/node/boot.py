@@ -124,13 +124,11 @@ def prepare_disk(config: NodeConfig, log: logging.Logger) -> None:
 
 def _name_files(config: NodeConfig) -> dict[str, str]:
     """Return the files of /etc that name the node itself, and the gateway as its name server."""
-    # Cluster DNS forwards to it from a pod, which may have only IPv6.
-    gateway = config.gateway if 4 in config.families else config.gateway6
     hosts = f"127.0.0.1\tlocalhost\n{format_ip(config.ip)}\t{config.name}\n"
     if config.ip6:
         hosts += f"::1\tlocalhost\n{format_ip(config.ip6)}\t{config.name}\n"
     return {
-        "resolv.conf": f"nameserver {format_ip(gateway)}\n",
+        "resolv.conf": f"nameserver {config.name_server}\n",
         "hostname": f"{config.name}\n",
         "hosts": hosts,
     }

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.values import value_class
-from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.addr import IP_MAX, format_ip
 from podwire.emulator.net.topology import MANAGEMENT
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
@@ -218,6 +218,11 @@ class NodeConfig:
     def _site_prefixes(self) -> tuple[Prefix, ...]:
         name = MANAGEMENT if self.topology.is_routed else self.machine.nic.segment
         return next(each.prefixes for each in self.topology.segments if each.name == name)
+
+    @property
+    def name_server(self) -> str:
+        """The gateway; cluster DNS forwards to it from a pod, which may have only IPv6."""
+        return format_ip(self.gateway if 4 in self.families else self.gateway6)
 
     @property
     def has_kubelet(self) -> bool:

@@ -487,6 +487,10 @@ class NodeState(VersionState):
     enforces_policies: bool
     dns_port: PortImpairment
     resolvers: NotRequired[list[PodResolver]]
+    # Only if its CNI configuration cannot be read: the error, which names the file.
+    cni_error: NotRequired[str]
+    # Only if its /etc/resolv.conf has no name server: the address that belongs there.
+    missing_name_server: NotRequired[str]
     # The names of its pods by those of their network namespaces, as the kubelet knows them.
     pod_names: NotRequired[dict[str, str]]
     # Only if it was requested.

@@ -46,9 +46,9 @@ STRAY_FILES = ("00-stray.conf", "00-stray.json")
 NOTICE_S = 2
 
 
-def run(scenario, **options):
+def run(scenario, *, dns=False, **options):
     async def main():
-        async with podwire.Cluster(time="virtual", nodes=1, dns=False, **options) as cluster:
+        async with podwire.Cluster(time="virtual", nodes=1, dns=dns, **options) as cluster:
             await scenario(cluster)
 
     podwire.run(main, time="virtual", seed=0)
@@ -208,6 +208,11 @@ def test_failures_name_the_file_and_end_with_its_repair():
         conf, subnet = "/etc/cni/net.d/05-mine.conf", "/run/flannel/subnet.env"
         await node.sh(f"touch {conf}")
         await node.until_printed("kubectl get nodes -o json", f"configuration {conf}: ")
+        [finding] = await cluster.diagnose()
+        assert (finding.kind, conf in finding.cause) == ("no-pod-network", True)
+        await cluster.apply(pod("waiting", NODE))
+        [finding] = await cluster.diagnose()
+        assert conf in finding.effects[0]
         await node.sh(f"rm {conf}")
         await node.until_printed("kubectl get nodes", " Ready")
 
@@ -224,3 +229,18 @@ def test_failures_name_the_file_and_end_with_its_repair():
         assert await node.sh("systemctl is-active flanneld") == "active"
 
     run(scenario)
+
+
+@pytest.mark.slow
+def test_a_nodes_resolv_conf_is_blamed_instead_of_the_corefile():
+    async def scenario(cluster):
+        node = Machine(cluster)
+        original = await node.sh("cat /etc/resolv.conf")
+        await node.sh(": > /etc/resolv.conf")
+        await node.reboot()
+        await node.until_printed("kubectl get pods -A", "CrashLoopBackOff")
+        [finding] = await cluster.diagnose()
+        assert finding.cause.startswith(f"/etc/resolv.conf on {NODE} ")
+        assert f"echo {original} > /etc/resolv.conf" in finding.remedy
+
+    run(scenario, dns=True)

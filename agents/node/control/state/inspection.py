@@ -14,6 +14,7 @@ from podwire.agents.node.control.state.unwanted_state import deviations
 from podwire.agents.node.control.state.versions import wants_of_version
 from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.faults import DNS_PODS
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,6 +58,11 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
     }
     if members := member_list(services, wants):
         state["member_list"] = members
+    if kubelet := services.kubelet:
+        if error := kubelet.cni_error():
+            state["cni_error"] = error
+        if not parse_resolv_conf(kubelet.config.read_resolv_conf()).nameservers:
+            state["missing_name_server"] = services.config.name_server
     if 6 in families:
         state["versions"] = versions
     return state

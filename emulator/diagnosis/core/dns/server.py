@@ -22,8 +22,10 @@ from podwire.emulator.diagnosis.core.model.finding import (
     Finding,
     FindingKind,
     Subject,
+    about_machine,
     causing,
 )
+from podwire.emulator.diagnosis.core.model.obstacle import on_node
 from podwire.emulator.diagnosis.core.packets.step_texts import duration
 from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services.addresses import services_at
@@ -35,6 +37,7 @@ from podwire.emulator.diagnosis.core.views.objects import (
     endpoints_of,
     label,
     listed,
+    machine_of,
     ports_of,
     protocol_of,
     selected_pods,
@@ -62,6 +65,7 @@ _FORBIDDEN: Final = re.compile(
     r'cannot \w+ resource \\?"(?P<resource>\w+)'
 )
 _COREFILE_ERROR: Final = re.compile(r"Error during parsing|^plugin/\w+: |Corefile:\d+|loop: Loop")
+_NO_UPSTREAM: Final = re.compile(r"plugin/forward: no (valid upstream addresses|nameservers) found")
 # A healthy cluster has these findings too, for a moment.
 _NOT_REPORTED: Final = (*TRANSIENT, FindingKind.ENDPOINTS_STALE)
 
@@ -182,6 +186,8 @@ def why_wrong(
         pod = evidence.get("Pod", name, NAMESPACE)
         if reason is None or pod is None:
             continue
+        if of_node := _missing_name_server(reason.cause, pod, evidence):
+            return of_node
         finding = finding_of(node="", reason=reason)
         if finding.subject.kind == "ConfigMap":
             return finding
@@ -202,6 +208,8 @@ def _logged_failure(service: Object, evidence: Evidence) -> Finding | None:
         if is_ready(pod):
             continue
         log = evidence.dns_logs.get(name_of(pod), "")
+        if of_node := _missing_name_server(log, pod, evidence):
+            return of_node
         finding = _corefile_error(log) or _missing_permissions(log, pod)
         if finding is None:
             continue
@@ -209,6 +217,23 @@ def _logged_failure(service: Object, evidence: Evidence) -> Finding | None:
             return finding
         return causing(finding, "cluster DNS has no ready pod")
     return None
+
+
+def _missing_name_server(error: str, pod: Object, evidence: Evidence) -> Finding | None:
+    """Return a finding if CoreDNS's error is due to the resolv.conf that it gets from its node."""
+    node = machine_of(pod["spec"].get("nodeName", ""), evidence)
+    address = evidence.nodes[node].get("missing_name_server") if node in evidence.nodes else None
+    if not address or not _NO_UPSTREAM.search(error):
+        return None
+    write = on_node(node, [("sh", "-c", f"echo nameserver {address} > /etc/resolv.conf")])
+    return about_machine(
+        FindingKind.DNS_COREFILE,
+        Depth.CONFIGURATION,
+        node,
+        problem=f"/etc/resolv.conf on {node} has no name server",
+        so="CoreDNS, which forwards to that file's servers, cannot start there",
+        remedy=f"Restore the file, and restart CoreDNS: {write} && {_RESTART}",
+    )
 
 
 def _corefile_error(log: str) -> Finding | None:

@@ -10,7 +10,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import Command
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.journal.search import search
 from podwire.emulator.diagnosis.core.journal.undoing import command_line
 from podwire.emulator.diagnosis.core.model.evidence import has_lost_sandbox
@@ -19,14 +19,15 @@ from podwire.emulator.diagnosis.core.model.finding import (
     Finding,
     FindingKind,
     Subject,
+    about_machine,
     causing,
     with_effect,
 )
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.routing import subnets
 from podwire.emulator.diagnosis.core.routing.settings import finding_for, remedy_for
-from podwire.emulator.diagnosis.core.views.objects import last_warning
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.diagnosis.core.views.objects import last_warning, machine_of
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting, pod_ips
 
 if TYPE_CHECKING:
@@ -42,6 +43,10 @@ _EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assi
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each node on which the network plugin fails to connect pods."""
+    for node, state in evidence.nodes.items():
+        if "cni_error" in state:
+            yield _damaged_configuration(node, state["cni_error"], evidence)
+
     waiting: dict[tuple[str, bool], list[Object]] = {}
     for pod in evidence.all("Pod"):
         if _needs_sandbox(pod) and (error := _sandbox_error(pod, evidence)):
@@ -50,6 +55,8 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
             waiting.setdefault((node, is_exhausted), []).append(pod)
 
     for (node, is_exhausted), pods in waiting.items():
+        if "cni_error" in evidence.nodes.get(machine_of(node, evidence), ()):
+            continue
         pods.sort(key=_key)
         if is_exhausted:
             finding = _no_free_address(node, pods, evidence)
@@ -60,6 +67,25 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
         elif setting := _reported(FindingKind.NO_POD_NETWORK, node, evidence):
             finding = _finding(finding.kind, node, setting["cause"], remedy_for(setting), pods)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(map(_key, pods)))
+
+
+def _damaged_configuration(node: str, error: str, evidence: Evidence) -> Obstacle:
+    """Return the obstacle of a node that is NotReady, whether or not a pod is waiting there."""
+    finding = about_machine(
+        FindingKind.NO_POD_NETWORK,
+        Depth.CONFIGURATION,
+        node,
+        problem=f"{node} cannot read its CNI configuration ({error})",
+        so="the node is NotReady and connects no new pod",
+        remedy=f"Correct that file, or remove it if you added it, in: {suggest('shell', node)}",
+    )
+    pods = frozenset(
+        _key(pod)
+        for pod in evidence.all("Pod")
+        if machine_of(pod["spec"].get("nodeName", ""), evidence) == node
+        and not is_true(pod, "Ready")
+    )
+    return Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=pods)
 
 
 def _key(pod: Object) -> tuple[str, str]:

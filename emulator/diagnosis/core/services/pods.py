@@ -123,9 +123,11 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | No
         )
     ready = condition(node_object, "Ready")
     if ready.get("status", "True") != "True":
+        # The runtime's preamble would leave no room for the plugin's error.
+        message = ready.get("message", "no status").rpartition("plugin returns error: ")[2]
         return PodProblem(
             FindingKind.POD_NODE_DOWN,
-            f"is on {node}, which is not ready: {quoted(ready.get('message', 'no status'))}",
+            f"is on {node}, which is not ready: {quoted(message)}",
             f"Check the node: {kubectl('describe', node_object, 'node')}",
         )
     return None
