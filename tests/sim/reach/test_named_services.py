@@ -237,8 +237,12 @@ def test_a_mistake_that_the_manifests_show_is_no_guess() -> None:
     to_namespace = {"to": [{"podSelector": {}}], "ports": [{"port": 70}]}
     report = podwire.reach(
         deployment("web", 80),
-        *(service(name, 80, selector={"app": "web"}) for name in ("web", "web-a", "user")),
+        *(
+            service(name, 80, selector={"app": "web"})
+            for name in ("web", "web-a", "user", "api-v1")
+        ),
         *(ingress(name, name, number=80) for name in ("webb", "web-b", "user", "users")),
+        *(ingress(name, name, number=80) for name in ("web-svc", "api-v2")),  # only remarks
         *(deployment(name, 70, namespace="ops") for name in closed),
         *(service(name, 70, namespace="ops") for name in closed),
         policy("deny", "", "ops", ingress=[]),

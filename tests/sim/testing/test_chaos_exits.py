@@ -119,3 +119,11 @@ async def test_other_waits_excuse_no_exit(podwire_cluster: Cluster) -> None:
 
     with pytest.raises(PodwireError, match="pod/pair exited with code 3, although"):
         await await_only_the_first()
+
+
+@pytest.mark.filterwarnings("error")
+async def test_a_pod_that_is_created_in_the_block_may_fail(podwire_cluster: Cluster) -> None:
+    async with podwire_cluster.chaos(targets="node-0", faults="delay"):
+        await start_failing_pod(podwire_cluster, "once", 5)
+        await asyncio.sleep(10)
+    assert (await podwire_cluster.get("pod/once"))["status"]["phase"] == "Failed"
