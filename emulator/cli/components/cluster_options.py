@@ -37,14 +37,15 @@ if TYPE_CHECKING:
 def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = False) -> None:
     """Add the cluster file and the real addresses of etcd and the API server."""
     adopted = "the control plane's, or " if is_node else ""
+    stored = "the control plane's" if is_node else "the stored cluster's"
     add_file_argument(parser)
     parser.add_argument("--cluster", metavar="NAME", help=NAME_HELP)
-    add_flag(parser, "network")
-    add_flag(parser, "ip_family")
+    add_flag(parser, "network", fallback=stored)
+    add_flag(parser, "ip_family", fallback=stored)
     if is_node:
         parser.set_defaults(topology=None, topology_file=None)
     else:
-        add_flag(parser, "topology")
+        add_flag(parser, "topology", fallback=stored)
     parser.add_argument(
         "--etcd-endpoints",
         metavar="URLS",

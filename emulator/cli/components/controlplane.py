@@ -63,6 +63,7 @@ def run(args: argparse.Namespace) -> int:
                 await resumption.settle(env.log)
                 plan = dataclasses.replace(resumption.plan, sockets=plan.sockets)
                 config = _prepare(plan, resumption.settings, listen_host)
+            resumption.log_change(env.log)
             await _serve(plan, config, env)
 
         return run_in_terminal(component, "controlplane", directory, args.command_line)

@@ -46,11 +46,16 @@ class Resumption:
         self.depends_on_etcd = resumed != new or changes_primary_family(self._last, resumed)
         try:
             self._use(new)
-        except UsageError:
+        except UsageError as error:
             if resumed == new:
                 raise
             # The cluster file may have fields that only the stored network knows.
-            self._use(resumed)
+            try:
+                self._use(resumed)
+            except UsageError:
+                if resumed.network_options == new.network_options:
+                    raise error from None  # the stored cluster file is not to blame
+                raise
 
     async def settle(self, log: logging.Logger) -> None:
         """Wait for etcd, and keep the omitted settings of the cluster that it has."""
@@ -70,6 +75,12 @@ class Resumption:
             self._use_without_file(stored, error, log)
         if kept := describe_kept(self._given, self.settings):
             log.info("resuming with %s, as in the last run", " and ".join(kept))
+
+    def log_change(self, log: logging.Logger) -> None:
+        """Say if the pod network is not the last run's, because the nodes then restart."""
+        before, now = self._last.network, self.settings.network
+        if before and before != now:
+            log.info("changing the pod network from %s to %s", before, now)
 
     def _use_without_file(
         self, stored: SharedSettings, misfit: UsageError, log: logging.Logger

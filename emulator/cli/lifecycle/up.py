@@ -84,14 +84,20 @@ def add_file_argument(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_flag(parser: argparse.ArgumentParser, option: str) -> None:
-    """Add the flag of a field of ``ClusterOptions``, whose value is stored under that name."""
+def add_flag(parser: argparse.ArgumentParser, option: str, *, fallback: str = "") -> None:
+    """Add the flag of a field of ``ClusterOptions``, whose value is stored under that name.
+
+    ``fallback`` names, for the help, a further source of the default after the cluster file.
+    """
     flag = FLAGS[option]
+    text = flag.help
+    if fallback:
+        text = text.replace("the cluster file's, ", f"the cluster file's, {fallback}, ")
     form: dict[str, Any] = {"metavar": flag.metavar, "choices": flag.choices, "type": flag.parse}
     if flag.is_switch:
         form = {"action": "store_true" if flag.switch_value else "store_false"}
     default = ClusterOptions._field_defaults[option]
-    parser.add_argument(flag.name, dest=option, default=default, help=flag.help, **form)
+    parser.add_argument(flag.name, dest=option, default=default, help=text, **form)
     if option == "topology":
         parser.add_argument(
             "--topology-file",

@@ -88,6 +88,27 @@ def test_an_option_or_a_file_changes_the_network(plane: Plane, options: str) -> 
     assert plane.start(options).network.name == "gossip"
 
 
+def test_only_a_change_of_the_network_is_logged(plane: Plane, caplog) -> None:
+    caplog.set_level(logging.INFO, "plane")
+    for options in ("--network=calico", "", "--network=weave"):
+        plane.start(options)
+    changes = [text for text in caplog.messages if "changing" in text]
+    assert changes == ["changing the pod network from calico to weave"]
+
+
+def test_contradictory_options_are_not_blamed_on_the_stored_file(plane: Plane) -> None:
+    plane.start("five")
+    with pytest.raises(UsageError, match=r"(?i)ipv[46]") as caught:
+        plane.start("--network=weave --ip-family=ipv6")
+    assert "five" not in str(caught.value)
+
+
+def test_the_help_names_the_stored_network_as_a_default() -> None:
+    parser = argparse.ArgumentParser()
+    controlplane.add_arguments(parser)
+    assert "the stored cluster's, or flannel" in " ".join(parser.format_help().split())
+
+
 def test_a_file_without_its_topology_has_none(plane: Plane) -> None:
     plane.start("ring --network=gossip")
     assert plane.start("five").graph is None
