@@ -46,10 +46,13 @@ def test_a_stopped_cluster_is_kept_until_it_is_removed_by_name(mine: Podwire) ->
     mine.kubectl("create", "configmap", "precious")
     notes = mine.home / mine.name / "notes.txt"
     notes.touch()
+    damaged = "/etc/cni/net.d/00-empty.conf"
+    mine.node("node-0", "touch", damaged)
     mine.podwire("stop")
     remove_leftovers.__wrapped__()
     try_to_take_the_name(mine)
     mine.podwire("start", "--with-parent")
+    assert mine.node("node-0", "ls", damaged).out.strip() == damaged
     try_to_take_the_name(mine)
     mine.kubectl("get", "configmap", "precious")
     assert "did not create it: notes.txt" in mine.podwire("down").out
