@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.datapath.pod_duplicates import check_pod_duplicates
 from podwire.emulator.diagnosis.core.model.families import ANSWERS
 from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.model.obstacle import heal_all, on_node, reported
@@ -22,6 +21,7 @@ from podwire.emulator.diagnosis.core.routing.deviations import (
     key_of,
     obstacle_for,
 )
+from podwire.emulator.diagnosis.core.services.pod_duplicates import check_pod_duplicates
 from podwire.emulator.diagnosis.core.views.objects import listed
 from podwire.emulator.diagnosis.core.views.places import place_at, place_with, places
 from podwire.emulator.net.addr import join_host_port, parse_address

@@ -14,6 +14,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
     causing,
 )
 from podwire.emulator.diagnosis.core.services.images import missing_image, stand_in_remedy
+from podwire.emulator.diagnosis.core.services.pod_duplicates import duplicate_at
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.services.sockets import (
     bound_to,
@@ -60,6 +61,8 @@ def listens_on(ip: str, port: int, evidence: Evidence) -> str:
 
 def why_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding:
     """Return the reason why a port is closed; call it only if ``is_closed`` is true."""
+    if duplicate := duplicate_at(ip, evidence):
+        return duplicate  # the sockets may be those of the other pod
     if bound := bound_to(port, protocol, listeners_at(ip, evidence)):
         return _bound_elsewhere(ip, port, bound, evidence)
 

@@ -13,6 +13,7 @@ from podwire.emulator.diagnosis.core.services.listeners import (
     why_closed,
 )
 from podwire.emulator.diagnosis.core.services.membership import why_endpoint
+from podwire.emulator.diagnosis.core.services.pod_duplicates import duplicate_at
 from podwire.emulator.diagnosis.core.services.port_remedies import set_protocol, set_target_port
 from podwire.emulator.diagnosis.core.services.selector_mistakes import (
     correct_selector,
@@ -48,6 +49,9 @@ def _is_certainly_closed(endpoint: Endpoint, protocol: str, evidence: Evidence) 
     """Return whether the reported sockets prove that an endpoint refuses connections."""
     # Nodes report only TCP and UDP sockets.
     if protocol == "sctp" or not is_closed(endpoint.ip, endpoint.port, protocol, evidence):
+        return False
+    # The sockets may be another pod's.
+    if duplicate_at(endpoint.ip, evidence):
         return False
     # A sidecar's rules can send the connection to another port.
     if evidence.owners[endpoint.ip].namespace["redirects"]:

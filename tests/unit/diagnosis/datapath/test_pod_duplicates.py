@@ -5,8 +5,11 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.diagnosis.core.causes import diagnose
-from podwire.emulator.diagnosis.core.datapath.pod_duplicates import check_pod_duplicates
-from tests.support.diagnosis.evidence import cluster, device, node, pod, pod_namespace
+from podwire.emulator.diagnosis.core.services.pod_duplicates import check_pod_duplicates
+from podwire.emulator.diagnosis.core.services.target_ports import why_endpoint_closed
+from podwire.emulator.diagnosis.core.views.objects import endpoints_of
+from tests.support.diagnosis.evidence import cluster, device, node, pod, pod_namespace, service
+from tests.support.diagnosis.services import slice_of
 
 IP = "10.244.0.5"
 WEB, DB = pod("web", ip=IP), pod("db", node="node-1", ip=IP, namespace="shop")
@@ -78,3 +81,11 @@ def test_a_duplicate_is_an_effect_of_a_subnet_that_two_nodes_use() -> None:
     [finding] = diagnose(cluster(*nodes, objects=[WEB, DB]))
     assert finding.kind == "stale-subnet"
     assert any("same address" in effect for effect in finding.effects)
+
+
+def test_a_service_is_not_blamed_for_the_closed_port_of_the_other_pod() -> None:
+    web = service("web")
+    evidence = cluster(running(WEB), running(DB), objects=[WEB, DB, web, slice_of(WEB)])
+    [port] = web["spec"]["ports"]
+    [endpoint] = endpoints_of(web, port, evidence)
+    assert why_endpoint_closed(web, port, endpoint, evidence).kind == "duplicate-address"

@@ -48,19 +48,28 @@ class _Holder(NamedTuple):
 
 def check_pod_duplicates(evidence: Evidence) -> Iterator[Finding]:
     """Yield a finding for each pod's address that another pod has too."""
-    by_address: dict[str, list[_Holder]] = {}
-    for holder in _holders(evidence):
-        by_address.setdefault(holder.address, []).append(holder)
-
-    for holders in by_address.values():
+    for address, holders in evidence.derived(_by_address).items():
         owners = [holder for holder in holders if holder.is_assigned]
         if not owners:
             continue  # pods may share a virtual address on purpose
-        if len({owner.place.key for owner in owners}) > 1:
-            yield _assigned_twice(owners)
+        if duplicate := duplicate_at(address, evidence):
+            yield duplicate
         for holder in holders:
             if not holder.is_assigned:
                 yield _added_later(holder, owners[0])
+
+
+def duplicate_at(address: str, evidence: Evidence) -> Finding | None:
+    """Return the finding for an address if the network plugin has given it to several pods."""
+    owners = [each for each in evidence.derived(_by_address).get(address, ()) if each.is_assigned]
+    return _assigned_twice(owners) if len({owner.place.key for owner in owners}) > 1 else None
+
+
+def _by_address(evidence: Evidence) -> dict[str, list[_Holder]]:
+    by_address: dict[str, list[_Holder]] = {}
+    for holder in _holders(evidence):
+        by_address.setdefault(holder.address, []).append(holder)
+    return by_address
 
 
 def _holders(evidence: Evidence) -> Iterator[_Holder]:
