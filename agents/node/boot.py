@@ -107,7 +107,9 @@ def prepare_disk(config: NodeConfig, log: logging.Logger) -> None:
     """Make what a machine has on its disk, except what is there from its last boot.
 
     The machine boots even if a user's file is in the way, because its shell is needed to remove it.
+    Raises OSError if the disk itself cannot be created, which no shell could repair.
     """
+    config.root.mkdir(parents=True, exist_ok=True)
     home = config.root / login_of(config).home.lstrip("/")
     # Every Linux has /tmp, and users let the node's programs write there.
     for place in (config.root / "tmp", config.root / "root", home):
