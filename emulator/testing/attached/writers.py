@@ -11,6 +11,7 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents import networks
 from podwire.emulator.kube.apimachinery.objects import dig
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _TEST_API: Final = ("podwire", "podwire-test")
 # How the field managers of the cluster's own programs begin.
-_AGENTS: Final = ("kube-", "kubelet", "calico", "metallb")
+_AGENTS: Final = ("kube-", "kubelet", "metallb", *networks.NAMES)
 # The same for the tools that people use.
 _TOOLS: Final = ("kubectl", "helm")
 
