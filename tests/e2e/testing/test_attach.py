@@ -191,9 +191,11 @@ async def faults_of(cluster: Cluster) -> list[str]:
 
 
 async def until_shop_responds(cluster: Cluster) -> None:
-    async with asyncio.timeout(60):
-        while (await cluster.exec("client", "curl", "-sm1", "http://shop")).stdout != "open":
-            await asyncio.sleep(0.1)
+    await cluster.until(
+        lambda: cluster.exec("client", "curl", "-sm1", "http://shop"),
+        lambda result: result.stdout == "open",
+        timeout=60,
+    )
 
 
 async def test_programs_run_beside_the_users_pods_of_the_same_names(user: User) -> None:
