@@ -65,7 +65,7 @@ def test_a_write_keeps_an_object_depending_on_its_author(
         assert bool(doubts_about([candidate], [])) == stays_later
 
 
-def test_the_runs_own_kubectl_command_keeps_an_object_only_if_somebody_repeats_it() -> None:
+def test_the_runs_own_kubectl_command_keeps_an_object_only_if_a_user_repeats_it() -> None:
     candidate = of_run(made("ConfigMap", "shop", by="kubectl-patch"), is_late=False)
     [record] = candidate.obj["metadata"]["managedFields"]
     record["fieldsV1"] = {}  # an operator has taken its field
