@@ -55,7 +55,7 @@ async def until_returns_the_type_that_it_reads(cluster: Cluster, blocking: SyncC
 
 
 def blocking_methods_reject_wrong_arguments(cluster: SyncCluster) -> None:
-    cluster.wait("pod/web", timeout="1s")  # type: ignore[arg-type]
+    cluster.wait("pod/web", timeout="1s")  # type: ignore[call-overload]
     cluster.impair("node-0", los=5)  # type: ignore[call-arg]
     cluster.mtu("node-0")  # type: ignore[call-arg]
     cluster.session()  # type: ignore[attr-defined]
