@@ -117,8 +117,9 @@ class LinePrinter:
             text = text.replace("ARP, ", "ARP, Ethernet (len 6), IPv4 (len 4), ", 1)
         return text.removeprefix("ARP, ") if self._links else text
 
-    def _packet(self, packet: Layer, depth: int, *, is_padded: bool = False) -> str:
-        captured, is_ipv6 = packet.data[: max(0, packet.length - self.cut)], ip.is_ipv6(packet.data)
+    def _packet(self, packet: Layer, depth: int, *, padding: int = 0) -> str:
+        captured = packet.data[: max(0, packet.length - padding - self.cut)]
+        is_ipv6 = ip.is_ipv6(packet.data)
         if self.cut and not ip.has_header(captured):
             return " [|ip6]" if is_ipv6 else "IP  [|ip]"
         if packet.error:
@@ -129,7 +130,7 @@ class LinePrinter:
             return f"{text}{packet.summary}:  [|{name}]"
         start, rest = lines.packet_parts(packet, self._verbose)
         if not packet.fields["fragment_offset"] and not rest.startswith("[|"):
-            is_whole = not (is_padded or self.cut or packet.fields["more_fragments"])
+            is_whole = not (padding or self.cut or packet.fields["more_fragments"])
             rest = self._transport(packet, rest, depth, is_whole)
         return f"{text}{start}{rest}"
 
@@ -137,13 +138,15 @@ class LinePrinter:
         """The packet in an ICMP error, which is shown with its original length."""
         padded = packet.data.ljust(packet.fields.get("length", 0), b"\0")
         layer = Dissector(all_vxlan=self._all_vxlan).packet(padded)
-        return self._packet(layer, depth, is_padded=len(padded) > packet.length)
+        return self._packet(layer, depth, padding=len(padded) - packet.length)
 
     def _truncated(self, packet: Layer, captured: bytes) -> str:
         """Return the protocol if the description depends on bytes that were not captured."""
-        proto = packet.fields["protocol"]
+        proto, icmp = packet.fields["protocol"], packet.child("ICMP")
         if proto in (TCP, UDP, IPIP):
             is_complete = len(captured) >= packet.header_length + udp.HEADER_LEN
+        elif icmp and icmp.fields["type"] == icmpv4.UNREACHABLE and not icmp.child("IPv4"):
+            is_complete = False
         else:
             other = HEADERS.packet(captured.ljust(packet.length, b"\xff"))
             description = lines.packet_parts(packet, self._verbose)
