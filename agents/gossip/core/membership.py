@@ -106,8 +106,8 @@ class Membership:
         self._keys = keys
         self._label = label
         self._events: deque[Event] = deque()
-        # Called with "sent", "received" or "fallback" (an ack over TCP), an address and its
-        # messages; with none after a step.
+        # Called with "sent", "received", "missed" (a ping without a timely ack) or "fallback" (an
+        # ack over TCP), an address and its messages; with none after a step.
         self.watchers: list[Callable[[str, int, Sequence[object]], None]] = []
         self._updates = self._broadcast_queue()
         self._user_updates = self._broadcast_queue()
@@ -517,6 +517,7 @@ class Membership:
                     self.notify("fallback", member.ip, (message,))
                 self._prober.acked(ping.seq, self._own_time(now))
 
+        self.notify("missed", member.ip, (ping,))
         self._connections.open(member.ip, member.port, ping, respond)
 
     def _sync(self, ip: int, port: int, now: float, *, join: bool = False) -> Exchange:

@@ -86,7 +86,7 @@ class GossipWatcher:
 
     def __init__(self, report: ProtocolReport, member: Callable[[], Membership]) -> None:
         self._report, self._node, self._member = report, report.node, member
-        # The probe of the last ping-req, and the targets of others' requests by sender and probe.
+        # The last probe without an ack, and the targets of others' requests by sender and probe.
         self._missed = 0
         self._relayed: dict[tuple[str, int], str] = {}
         # Beliefs are compared after every message, so each is cached with its record.
@@ -102,12 +102,20 @@ class GossipWatcher:
             self._table.compare()
         if not messages:
             self._report.compare()
+        elif kind == "missed" and isinstance(ping := messages[0], Ping):
+            self._report_missed(ping.seq, ping.node)
         elif (seq := _link_test_seq(messages[0])) is None:
             self._report_message(kind, ip, messages)
         elif seq % LINK_TEST_SAMPLING == 0:
             self._report.message(kind, self._name_at(ip, messages), "link test")
         elif kind == "received" and len(messages) > 1:
             self._report.learn_from(self._name_at(ip, messages))
+
+    def _report_missed(self, seq: int, target: str) -> None:
+        """Report a probe once: before its first ping-req, if there is a member to ask."""
+        if self._missed != seq:
+            self._missed, text = seq, f"{self._node} got no ack from {target} in time"
+            self._report.message("note", target, "missed", text, "warn")
 
     def _report_message(self, kind: str, ip: int, messages: Sequence[object]) -> None:
         node, peer, text, tone = self._node, self._name_at(ip, messages), "", "warn"
@@ -120,9 +128,7 @@ class GossipWatcher:
             case _, IndirectPing(seq=seq) if seq >= PROBE_SEQUENCES:
                 pass  # the routine test of a relay to a node of an earlier release
             case "sent", IndirectPing(seq=seq, node=target):
-                if self._missed != seq:
-                    self._missed, text = seq, f"{node} got no ack from {target} in time"
-                    self._report.message("note", target, "missed", text, tone)
+                self._report_missed(seq, target)
                 text = f"{node} asks {peer} to ping {target}"
             case "received", IndirectPing(seq=seq, node=target) if len(self._relayed) < MAX_RELAYED:
                 self._relayed[peer, seq] = target

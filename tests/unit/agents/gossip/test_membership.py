@@ -321,7 +321,7 @@ def test_the_matching_ack_over_tcp_saves_a_member_from_suspicion(reply, counts) 
     assert stream_message(wanted.exchange) == Ping(1, "n2", 1, PORT, "n1")
     wanted.exchange.receive_data(emit_stream(reply), now=0.2)
     member.handle_timer(now=1.0)
-    assert kinds == ["sent", "received"] + (["fallback"] if counts else [])
+    assert kinds == ["missed", "sent", "received"] + (["fallback"] if counts else [])
     assert member.member("n2").state is (ALIVE if counts else SUSPECT)
 
 
