@@ -67,6 +67,8 @@ CONFIG_RETRY: Final = BackoffPolicy(0.05, CONFIG_RETRY_S)
 RENEW_RETRY_S: Final = 60.0
 # A short lease is retried sooner, so that this many attempts fit before it expires.
 MIN_RENEW_ATTEMPTS: Final = 4
+# Only the first renewal of a shorter lease is logged, because the others would fill the terminal.
+SHORT_LEASE_S: Final = 600
 # flannel's --subnet-lease-renew-margin may be 1 to 1439 minutes.
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
 # After an error of the watch, as in flannel.
@@ -186,6 +188,7 @@ class _Flanneld:
         self._lease: Lease
         self._attrs: LeaseAttrs
         self._rewritten: Lease | None = None
+        self._has_renewed = False
         self._families: list[FamilyBackend] = []
         self._lease_changed = asyncio.Event()
         self._node = kernel
@@ -480,5 +483,8 @@ class _Flanneld:
         self._lease, self._rewritten = made, None
         assert made.expires_at is not None
         left_s = made.expires_at - self._env.clock.monotonic()
+        if self._has_renewed and round(left_s) < SHORT_LEASE_S:
+            return
+        self._has_renewed = True
         expires = datetime.datetime.fromtimestamp(self._env.clock.time() + left_s, datetime.UTC)
         self._log.info("Lease renewed, new expiration: %s", f"{expires:%Y-%m-%d %H:%M:%S %z UTC}")

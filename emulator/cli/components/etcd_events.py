@@ -15,6 +15,9 @@ from podwire.emulator.base.notices import format_time
 if TYPE_CHECKING:
     from podwire.etcd.core.mvcc import KeyValue
 
+# The renewals of a shorter lease would fill the terminal.
+SHORT_LEASE_S: Final = 600
+
 _ADDRESS: Final = r"[0-9a-f.:]{2,39}"
 _SUBNET: Final = rf"{_ADDRESS}-\d{{1,3}}"
 _LEASE_KEY: Final = re.compile(rf"/coreos\.com/network/subnets/({_SUBNET}(?:&{_SUBNET})?)".encode())
@@ -36,12 +39,16 @@ def describe_change(change: KeyValue, ttl_s: int) -> tuple[str, str] | None:
     return None
 
 
-def _describe_lease(subnets: str, change: KeyValue, ttl_s: int) -> tuple[str, str]:
+def _describe_lease(subnets: str, change: KeyValue, ttl_s: int) -> tuple[str, str] | None:
     if not change.version:
         return "lease removed", subnets
     address = _field(change.value, "PublicIP")
     owner = f" by {address}" if re.fullmatch(_ADDRESS, address) else ""
     duration = f"for {format_time(ttl_s).removesuffix(' 0 min')}" if ttl_s else "without expiry"
+    if change.version > 1 and 0 < ttl_s < SHORT_LEASE_S:
+        if change.version > 2:
+            return None
+        duration += " (further renewals are not shown)"
     kind = "lease taken" if change.version == 1 else "lease renewed"
     return kind, f"{subnets}{owner} {duration}"
 

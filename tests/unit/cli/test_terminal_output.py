@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -100,3 +101,10 @@ def test_a_peers_name_cannot_control_the_terminal(capsys, caplog, monkeypatch):
 )
 def test_a_pane_shows_short_lines_about_the_network(line, columns, rows):
     assert pane_rows(f"12:00:01.234 {line}", "a.b", columns) == rows
+
+
+@pytest.mark.parametrize(("ttl_s", "shown"), [(10, [1, 2]), (86400, [1, 2, 3])])
+def test_only_the_first_renewal_of_a_short_lease_is_shown(ttl_s, shown):
+    key = b"/coreos.com/network/subnets/10.2.5.0-24"
+    changes = [SimpleNamespace(key=key, value=b"{}", version=each) for each in (1, 2, 3)]
+    assert [each.version for each in changes if describe_change(each, ttl_s)] == shown
