@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -116,24 +115,10 @@ def _with_lifeguard(fields: Fields | None, settings: GossipSettings) -> GossipSe
 
 
 def _duration(fields: Fields, name: str, default_s: float, least_s: float) -> float:
-    try:
-        seconds = fields.seconds(name, default_s, least_s)
-    except UsageError:
-        _check_unit(fields, name)
-        raise
+    seconds = fields.seconds(name, default_s, least_s)
     if seconds > MAX_DURATION_S:
         raise UsageError(f"{fields.path(name)}: must be at most 24h")
     return seconds
-
-
-def _check_unit(fields: Fields, name: str) -> None:
-    """Raise UsageError for a positive number without a unit."""
-    text = str(fields.get(name, ""))
-    if re.fullmatch(r"[0-9]*\.?[0-9]+", text) and float(text):
-        raise UsageError(
-            f"{fields.path(name)}: {text} is not a duration: the unit is missing, as in {text}s "
-            f"or {text}ms"
-        )
 
 
 def _check_probe_timeout(fields: Fields, settings: GossipSettings) -> None:

@@ -47,6 +47,7 @@ from podwire.emulator.cluster.spec.kubelet_settings import (
     read_kubelet,
 )
 from podwire.emulator.cluster.spec.machines import with_machines
+from podwire.emulator.cluster.spec.misplaced_fields import network_field_hint
 from podwire.emulator.cluster.spec.names import (
     CLUSTER_NAME,
     MAX_NAME,
@@ -237,7 +238,7 @@ def read_spec(options: ClusterOptions) -> ClusterSpec:
 
 @short_errors()
 def _read_document(document: Any, options: ClusterOptions) -> ClusterSpec:
-    top = Fields(document, TOP)
+    top = Fields(document, TOP, network_field_hint)
     name = _name(top, options.name)
     listed = top.get("nodes", DEFAULT_NODE_COUNT)
     zones = read_zones(top, options.zones)
@@ -464,13 +465,14 @@ def _network(
     families: tuple[int, ...],
 ) -> Network:
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
-    fields = Fields({"type": value} if isinstance(value, str) else value, "network")
+    mapping = {"type": value} if isinstance(value, str) else value
+    fields = Fields(mapping, "network", network_field_hint)
     in_file = fields.text("type", networks.DEFAULT)
     name: object = options.network or in_file
     if not isinstance(name, str):
         raise UsageError(
             f"network: expected a name such as 'calico', got {name!r}; a network's fields belong "
-            "in a cluster file"
+            "in a cluster file or its mapping: Cluster({'network': {'type': 'calico', …}})"
         )
     if options.machine is not None and networks.is_file(name):
         raise UsageError(

@@ -49,13 +49,17 @@ class Fields:
     are read, ``refuse_unknown`` raises UsageError if the mapping has others.
     """
 
-    def __init__(self, value: object, where: str) -> None:
+    def __init__(
+        self, value: object, where: str, hint: Callable[[str], str] = lambda name: ""
+    ) -> None:
+        """``hint`` returns the end of the error about an unknown field, or ""."""
         if value is None:
             value = {}
         if not isinstance(value, dict):
             raise UsageError(f"{where}: expected a mapping, found {type_name(value)}")
         self._value: dict[Any, Any] = value
         self._where = where
+        self._hint = hint
         self._known: list[str] = []
 
     def path(self, name: str) -> str:
@@ -84,7 +88,8 @@ class Fields:
 
     def get(self, name: str, default: Any) -> Any:
         """The value, or ``default`` if it is absent or null."""
-        self._known.append(name)
+        if name not in self._known:
+            self._known.append(name)
         self.declare(name, default=default)
         value = self._value.get(name)
         return default if value is None else value
@@ -124,6 +129,11 @@ class Fields:
             return default
 
         seconds = parse_duration_s(str(value))
+        if seconds is None and parse_duration_s(f"{value}s") and str(value)[-1].isdigit():
+            raise UsageError(
+                f"{self.path(name)}: {value!r} is not a duration: the unit is missing, as in "
+                f"{value}s"
+            )
         if seconds is None or seconds < low:
             least = f" of at least {low:g}s" if low else ""
             raise UsageError(f"{self.path(name)}: {value!r} is not a duration{least}, such as 90s")
@@ -213,7 +223,7 @@ class Fields:
             if name not in self._known:
                 raise UsageError(
                     f"{self.path(str(name))}: unknown field (known: {', '.join(self._known)})"
-                    + suggestion(str(name), self._known)
+                    + (self._hint(str(name)) or suggestion(str(name), self._known))
                 )
 
 
