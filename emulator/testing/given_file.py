@@ -13,6 +13,8 @@ from podwire.emulator.base.files.textfile import read_text_file
 
 # JSON is YAML if these characters are escaped, and those beyond U+FFFF are not.
 _NEEDS_ESCAPE: Final = re.compile(r"[\x7f-\uffff]")
+# ``network: calico`` is short for ``network: {type: calico}``.
+_SHORT_FORMS: Final = {"network": "type", "zones": "count", "topology": "shape"}
 
 
 class GivenFile(NamedTuple):
@@ -51,6 +53,27 @@ class GivenFile(NamedTuple):
         except UsageError:
             return {}  # starting the cluster reports the error
         return next((each for each in documents if isinstance(each, dict)), {})
+
+
+def merge_fields(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge two cluster files at every depth; a list is replaced as a whole."""
+    return _merged(_long_form(base), _long_form(overrides))
+
+
+def _long_form(fields: Mapping[str, Any]) -> dict[str, Any]:
+    expanded = dict(fields)
+    for name, main_field in _SHORT_FORMS.items():
+        if isinstance(fields.get(name), str | int):
+            expanded[name] = {main_field: fields[name]}
+    return expanded
+
+
+def _merged(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    merged = {**base, **overrides}
+    for name, value in overrides.items():
+        if isinstance(value, Mapping) and isinstance(base.get(name), Mapping):
+            merged[name] = _merged(base[name], value)
+    return merged
 
 
 def _plain(value: object, field: str) -> object:

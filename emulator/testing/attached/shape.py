@@ -6,11 +6,13 @@ import dataclasses
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import read_spec
 from podwire.emulator.cluster.spec.options import ClusterOptions
+from podwire.emulator.testing.attached.stated_fields import stated_fields, with_field
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -26,11 +28,14 @@ def mismatches(
     status: ClusterStatus,
     has_dns: bool,
     started_with: ClusterOptions | None,
+    *,
+    is_mapping: bool = False,
 ) -> list[str]:
     """Return why a cluster does not satisfy each argument; ``text`` stands for ``file``.
 
     Only ``podwire up`` stores the options that a cluster was ``started_with``.  Raises UsageError
-    for invalid arguments.
+    for invalid arguments.  A file describes a whole cluster, but if the text ``is_mapping``, it
+    demands only the fields that it states.
     """
     actual: dict[str, Any] = {
         "name": status["name"],
@@ -59,6 +64,8 @@ def mismatches(
                 f"{asked}: for separately started components, only {', '.join(actual)} can be "
                 "checked"
             )
+        elif name == "text" and is_mapping:
+            found += _field_mismatches(ClusterOptions(**wanted), started_with, spec)
         else:
             options = started_with._replace(**{name: value})
             if name == "text":
@@ -66,6 +73,26 @@ def mismatches(
             if fields := _differences(read_spec(options), spec):
                 found.append(f"{asked}: it differs in {', '.join(fields)}")
     return found
+
+
+def _field_mismatches(
+    wanted: ClusterOptions, started_with: ClusterOptions, spec: ClusterSpec
+) -> Iterator[str]:
+    """Name each field that would change the cluster, so that ``60s`` matches ``1m``."""
+    actual = stated_fields(started_with)
+    actual |= {("nodes",): len(spec.nodes), ("network", "type"): spec.network.name}
+    overridden = stated_fields(wanted._replace(text=None))
+    for path, value in stated_fields(wanted).items():
+        if path in overridden or value == actual.get(path):
+            continue
+        name = ".".join(path)
+        has = f"{name}={actual[path]!r}" if path in actual else "the default"
+        mismatch = f"{name}={value!r}: it has {has}"
+        try:
+            if _differences(read_spec(with_field(started_with, path, value)), spec):
+                yield mismatch
+        except UsageError as error:
+            yield mismatch if path in actual else str(error)
 
 
 def _differences(wanted: ClusterSpec, actual: ClusterSpec) -> list[str]:

@@ -105,4 +105,5 @@ def _mismatches(cluster: Cluster, arguments: Mapping[str, Any]) -> list[str]:
         wanted["kubernetes"] = os.path.abspath(wanted["kubernetes"])
     status = cluster._machines.initial_status
     record = read_record(Path(status["directory"])) if status["supervisor"] else None
-    return mismatches(wanted, status, cluster.has_dns, record.request if record else None)
+    started_with = record.request if record else None
+    return mismatches(wanted, status, cluster.has_dns, started_with, is_mapping=file.path is None)

@@ -51,7 +51,12 @@ def settings_of(item: pytest.Item) -> Settings:
     """Merge the markers of a test; raise pytest.UsageError for an invalid one."""
     merged: dict[str, Any] = {}
     for marker in _markers(item):
-        merged |= _arguments(marker)
+        arguments = _arguments(marker)
+        if all(isinstance(each.get("file"), Mapping) for each in (merged, arguments)):
+            from podwire.emulator.testing.given_file import merge_fields
+
+            arguments["file"] = merge_fields(merged["file"], arguments["file"])
+        merged |= arguments
     options: dict[str, Any] = {name: merged.pop(name) for name in RUN_OPTIONS if name in merged}
     _check_time(item, Settings(merged, options))
     if "explore" in options and item.config.getoption("--podwire-seed") is not None:

@@ -32,3 +32,18 @@ def test_each_difference_is_named(wanted: dict[str, Any], expected: list[str]) -
 def test_an_argument_that_cannot_be_checked_is_not_ignored() -> None:
     (problem,) = mismatches({"nodes": 2, "rbac": True}, STATUS, True, None)
     assert problem.startswith("rbac=True: for separately started components, only name, nodes")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("{network: {type: calico, holdTime: 1m}, era: modern}", []),
+        ("network: {holdTime: 3s}", ["network.holdTime='3s': it has network.holdTime='60s'"]),
+        ("network: flannel", ["network.type='flannel': it has network.type='calico'"]),
+        ("{nodes: 3, rbac: false}", ["nodes=3: it has nodes=2", "rbac=False: it has rbac=True"]),
+        ("systemPods: true", ["systemPods=True: it has the default"]),
+    ],
+)
+def test_a_mapping_demands_only_what_it_states(text: str, expected: list[str]) -> None:
+    started = STARTED._replace(text="network: {holdTime: 60s}")
+    assert mismatches({"text": text}, STATUS, True, started, is_mapping=True) == expected
