@@ -21,6 +21,7 @@ _PROTOCOLS: Final = {
     58: "ICMPv6",
     132: "SCTP",
 }
+_SHOWN: Final = ("src", "dst", "protocol", "src_port", "dst_port", "vni", "inner", "messages")
 
 
 class _Record(NamedTuple):
@@ -97,6 +98,13 @@ class CapturedPacket(_Record):
     def __getstate__(self) -> dict[str, Any]:
         """Give a copy the messages instead of the parsers, which may not be picklable."""
         return {"_messages": self._messages}
+
+    def __repr__(self) -> str:
+        """Show what a test compares, or the bytes if they are no IP packet."""
+        names = ("data",) if self.src is None else _SHOWN
+        values = {name: getattr(self, name) for name in names}
+        shown = (f"{name}={value!r}" for name, value in values.items() if value not in (None, ()))
+        return f"CapturedPacket({', '.join(shown)})"
 
     def __str__(self) -> str:
         return describe(self._layer)

@@ -8,14 +8,26 @@ from __future__ import annotations
 import contextlib
 import itertools
 from dataclasses import dataclass, field
-from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 # Of one packet.  The largest TCP segment holds 3,447 of BGP's shortest messages.
 MAX_MESSAGES: Final = 4096
+
+
+class _ReadOnlyDict(dict[str, Any]):
+    """Unlike a ``MappingProxyType``, this works with ``json``, ``pickle`` and ``asdict``."""
+
+    def _reject(self, *_: object, **__: object) -> NoReturn:
+        raise TypeError("a message's fields are read-only; copy them with dict()")
+
+    __setitem__ = __delitem__ = __ior__ = _reject
+    clear = pop = popitem = setdefault = update = _reject
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (dict(self),)
 
 
 @dataclass(frozen=True, repr=False)
@@ -31,11 +43,7 @@ class ProtocolMessage:
     fields: Mapping[str, Any] = field(default_factory=dict, hash=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "fields", MappingProxyType(dict(self.fields)))
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Allow copying and pickling, which a read-only mapping does not."""
-        return type(self), (self.protocol, self.kind, dict(self.fields))
+        object.__setattr__(self, "fields", _ReadOnlyDict(self.fields))
 
     def __repr__(self) -> str:
         return f"ProtocolMessage({self.protocol!r}, {self.kind!r}, {dict(self.fields)!r})"
