@@ -65,7 +65,8 @@ class Session(_Value):
     ``peer`` is the name of the machine at ``address``, or that address if it has no name.
     ``state`` is the protocol's own term, such as ``"Established"`` or ``"suspect"``, and ``up`` is
     whether that is the working state.  ``via`` is the first relay while packets to the peer take a
-    detour.  ``error`` is the last error.  Only BGP has ``local_as`` and ``peer_as``.
+    detour.  ``error`` is the last error.  Only BGP has ``local_as`` and ``peer_as``.  Only a
+    lease has a ``prefix``; the node's own lease is ``"expired"`` when its time has run out.
 
     ``timer`` names the timer that decides what happens next, such as ``"BGP hold timer"``, and
     ``expires_in`` is its remaining time in seconds; ``==`` ignores these two.
@@ -80,6 +81,7 @@ class Session(_Value):
     error: str | None = None
     local_as: int | None = None
     peer_as: int | None = None
+    prefix: str | None = None
     timer: str | None = field(default=None, compare=False, repr=False)
     expires_in: float | None = field(default=None, compare=False)
 

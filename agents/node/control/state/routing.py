@@ -82,16 +82,21 @@ def _routes(ns: NetNs, services: Services, wants: Sequence[Wants]) -> Iterator[R
 
 def _session(session: node_state.Session, detours: Mapping[str, str]) -> Session:
     peer = session.get("agent") or session["peer"] or session["address"]
+    # The daemon reports the lease that it still uses, even after etcd has dropped it.
+    is_lease = session["protocol"] == "lease"
+    has_expired = is_lease and _expires_in(session) == 0
+    _, _, prefix = session["state"].partition("holds ")
     return Session(
         protocol=session["protocol"],
         peer=peer,
         address=session["address"],
-        state=session["state"],
-        up=session["up"],
+        state="expired" if has_expired else session["state"],
+        up=session["up"] and not has_expired,
         via=detours.get(peer),
         error=session["error"] or None,
         local_as=session.get("local_as"),
         peer_as=session.get("peer_as"),
+        prefix=prefix if is_lease and prefix else None,
         timer=session["timer"] or None,
         expires_in=_expires_in(session),
     )
