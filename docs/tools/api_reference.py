@@ -244,7 +244,8 @@ def format_signature(function: Callable[..., Any], name: str) -> str:
     if inspect.isasyncgenfunction(inspect.unwrap(function)):
         # The caller gets the context manager that a decorator makes of the generator.
         result = result.replace("AsyncGenerator", "AbstractAsyncContextManager")
-    head = f"{'async def' if inspect.iscoroutinefunction(function) else 'def'} {name}"
+    is_async = any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
+    head = f"{'async def' if is_async else 'def'} {name}"
     if function.__name__ == "__init__":
         head, result = f"class {name}", ""
     line = f"{head}({', '.join(parts)}){result}"

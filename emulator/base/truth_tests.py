@@ -14,3 +14,8 @@ def warn_of_truth_test(failure: str, attribute: str) -> None:
         RuntimeWarning,
         stacklevel=3,
     )
+
+
+def is_success(value: object) -> bool:
+    """Return the verdict of a result that has one, and the truth of any other value."""
+    return bool(getattr(type(value), "_is_success", bool)(value))

@@ -44,8 +44,14 @@ def python_remedies() -> Generator[None]:
         raise
 
 
+class NodeHandle:
+    """The base of ``Node`` and ``SyncNode``, which are easily passed in place of their names."""
+
+
 def check_text(where: str, value: object, hint: str) -> None:
     """Raise UsageError unless an argument is a string."""
+    if isinstance(value, NodeHandle):
+        hint = "pass node.address" if where == "routes" else "pass node.name"
     if not isinstance(value, str):
         raise UsageError(f"{where}: expected a string, got {value!r}; {hint}")
 

@@ -150,6 +150,7 @@ class ClusterFaults(ClusterObjects):
         Raises ``ApiError`` if the pod does not exist, ``UsageError`` for an unknown interface, and
         ``PodwireError`` if the node has crashed, hangs or is powered off.
         """
+        check_text("capture", where, "pass one name")
         return self._capture(where, interface, namespace)
 
     @contextlib.asynccontextmanager

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from podwire.emulator.base.truth_tests import is_success
 from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.node import Node
@@ -29,7 +30,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], Awaitable[T]],
-        predicate: Callable[[T], object] = bool,
+        predicate: Callable[[T], object] = is_success,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T: ...
@@ -38,7 +39,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], T],
-        predicate: Callable[[T], object] = bool,
+        predicate: Callable[[T], object] = is_success,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T: ...
@@ -46,7 +47,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], Any],
-        predicate: Callable[[Any], object] = bool,
+        predicate: Callable[[Any], object] = is_success,
         *,
         timeout: float = TIMEOUT_S,
     ) -> Any:
@@ -55,10 +56,12 @@ class ClusterState(ClusterLifecycle):
             await cluster.until(node.sessions, lambda sessions: all(s.up for s in sessions))
 
         Both functions may be plain or asynchronous, and their exceptions end the wait.  By default,
-        the value must be true.  The pause between reads grows from 20 ms to 1 s, so a brief state
-        can be missed; ``Node.events`` records those.
+        the value must be true, and a trace, matrix or command must have succeeded.  The pause
+        between reads grows from 20 ms to 1 s, so a brief state can be missed;
+        ``Node.events`` records those.
 
-        Raises ``TimeoutError`` with the last value after ``timeout`` seconds of the cluster's time.
+        Raises ``TimeoutError`` with the last value after ``timeout`` seconds of the cluster's time,
+        and ``UsageError`` if a function calls a ``Node`` without awaiting or returning the call.
         """
         __tracebackhide__ = True
         return await poll(read, predicate, timeout)

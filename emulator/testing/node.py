@@ -13,7 +13,8 @@ from podwire.emulator.cluster.client.status import addresses_of, machines_of
 from podwire.emulator.host.control.routing_state import NodeEvent, RoutingState
 from podwire.emulator.host.sockets.control import DisconnectedError
 from podwire.emulator.testing.backends.machines import not_running
-from podwire.emulator.testing.blocks import Block, check_text
+from podwire.emulator.testing.blocks import Block, NodeHandle, check_text
+from podwire.emulator.testing.unawaited import must_be_awaited
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 RESPONSE_TIMEOUT_S: Final = 20.0
 
 
-class Node:
+class Node(NodeHandle):
     """A node, router or client, as ``Cluster.node`` returns it.
 
     Each call reads the machine's own, current view, and sends nothing over the emulated network, so
@@ -45,6 +46,14 @@ class Node:
         addresses = addresses_of(status)[self._name]
         self._address = addresses[-1 if status.get("primary_family") == "ipv6" else 0]
 
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Node):
+            return NotImplemented
+        return self._cluster is other._cluster and self._name == other._name
+
+    def __hash__(self) -> int:
+        return hash(self._name)
+
     def __repr__(self) -> str:
         return f"Node({self._name!r})"
 
@@ -58,10 +67,12 @@ class Node:
         """The address in the emulated network; in a dual-stack cluster, of the primary family."""
         return self._address
 
+    @must_be_awaited
     async def subnets(self) -> tuple[Subnet, ...]:
         """Return the subnets from which this node's pods get addresses, without expired leases."""
         return (await self._read()).subnets
 
+    @must_be_awaited
     async def routes(self, to: str | None = None) -> tuple[Route, ...]:
         """Return the routes of the kernel's main table.
 
@@ -71,6 +82,7 @@ class Node:
         routes = (await self._read()).routes
         return routes if to is None else select_routes(routes, to)
 
+    @must_be_awaited
     async def sessions(self, peer: str | None = None) -> tuple[Session, ...]:
         """Return the BGP sessions, gossip members, Weave connections or leases that the node knows.
 

@@ -29,8 +29,11 @@ class Completed(NamedTuple):
     stdout: str
     stderr: str
 
+    def _is_success(self) -> bool:
+        return self.exit_code == 0
+
     def __bool__(self) -> bool:
-        if self.exit_code != 0:
+        if not self._is_success():
             warn_of_truth_test(f"the command exited with {self.exit_code}", ".exit_code")
         return True
 
@@ -81,8 +84,11 @@ class Trace:
     def __str__(self) -> str:
         return self.text
 
+    def _is_success(self) -> bool:
+        return self.delivered
+
     def __bool__(self) -> bool:
-        if not self.delivered:
+        if not self._is_success():
             warn_of_truth_test("the trace failed", ".delivered")
         return True
 

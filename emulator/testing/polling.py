@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import time
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.truth_tests import is_success
+from podwire.emulator.testing.unawaited import rejecting_unawaited
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Generator
 
 T = TypeVar("T")
 
@@ -41,9 +44,13 @@ async def poll(
     try:
         async with asyncio.timeout(timeout_s) as limit:
             while True:
-                last = value = await _awaited(read())
-                if await _awaited(predicate(value)):
-                    return value
+                async with rejecting_unawaited() as calls:
+                    last = value = await _awaited(read())
+                    if isinstance(value, list | tuple):
+                        calls.extend(filter(inspect.iscoroutine, value))
+                    with _noting(value):
+                        if is_success(await _awaited(predicate(value))):
+                            return value
                 await asyncio.sleep(pause_after(clock() - started_at))
     except TimeoutError:
         if not limit.expired():
@@ -58,12 +65,23 @@ def poll_blocking(read: Callable[[], T], predicate: Callable[[T], object], timeo
     started_at = time.monotonic()
     while True:
         value = _not_awaitable(read())
-        if _not_awaitable(predicate(value)):
-            return value
+        with _noting(value):
+            if is_success(_not_awaitable(predicate(value))):
+                return value
         waited_s = time.monotonic() - started_at
         if waited_s >= timeout_s:
             raise _timeout_error(timeout_s, value)
         time.sleep(min(pause_after(waited_s), timeout_s - waited_s))
+
+
+@contextlib.contextmanager
+def _noting(value: object) -> Generator[None]:
+    """Add the value to an exception of the predicate."""
+    try:
+        yield
+    except Exception as error:
+        error.add_note(f"until: the predicate was called with:{_shown(value)}")
+        raise
 
 
 async def _awaited(result: Awaitable[T] | T) -> T:
@@ -104,12 +122,17 @@ def _timeout_error(timeout_s: float, last: object) -> TimeoutError:
     problem = f"until: the condition was not met within {timeout_s:g} s"
     if last is _NOTHING_READ:
         return TimeoutError(f"{problem}; the first read has not returned")
+    return TimeoutError(f"{problem}; last value:{_shown(last)}")
+
+
+def _shown(value: object) -> str:
+    """Format a value to follow a colon."""
     import pprint
 
-    shown = pprint.pformat(last, width=100, sort_dicts=False)
+    shown = pprint.pformat(value, width=100, sort_dicts=False)
     if (excess := len(shown) - MAX_SHOWN_CHARACTERS) > 0:
         # The end of a growing list is as informative as its start.
         half = MAX_SHOWN_CHARACTERS // 2
         shown = f"{shown[:half]}\n… {excess} characters omitted …\n{shown[-half:]}"
     separator = "\n" if "\n" in shown else " "
-    return TimeoutError(f"{problem}; last value:{separator}{shown}")
+    return separator + shown

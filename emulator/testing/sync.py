@@ -16,6 +16,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.truth_tests import is_success
 from podwire.emulator.testing.cluster import Cluster
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import DEFAULT_CLIENT
@@ -174,7 +175,7 @@ class SyncCluster(SyncMethods):
     def until(
         self,
         read: Callable[[], T],
-        predicate: Callable[[T], object] = bool,
+        predicate: Callable[[T], object] = is_success,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from podwire.emulator.testing.blocks import NodeHandle
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
@@ -24,11 +26,17 @@ class _LoopThread(Protocol):
     ) -> AbstractContextManager[T]: ...
 
 
-class SyncNode:
+class SyncNode(NodeHandle):
     """The synchronous form of ``Node``, as ``SyncCluster.node`` returns it."""
 
     def __init__(self, node: Node, thread: _LoopThread) -> None:
         self._node, self._thread = node, thread
+
+    def __eq__(self, other: object) -> bool:
+        return self._node == other._node if isinstance(other, SyncNode) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._node)
 
     def __repr__(self) -> str:
         return f"SyncNode({self.name!r})"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import dataclasses
 import ipaddress
 import json
 from pathlib import Path
@@ -131,3 +133,54 @@ async def test_a_node_of_a_stopped_cluster_reports_that() -> None:
         node = cluster.node("node-0")
     with pytest.raises(UsageError, match="the cluster is not running"):
         await node.routes()
+
+
+@pytest.mark.podwire(nodes=1)
+async def test_mistakes_with_nodes_name_their_remedy(podwire_cluster: Cluster) -> None:
+    cluster, node = podwire_cluster, podwire_cluster.node("node-0")
+    assert {node} == {cluster.node("node-0")}
+    for arguments in (
+        [lambda: all(each.routes() for each in [node])],
+        [lambda: [cluster.exec("node-0", "true")], all],
+        [lambda: not node.sessions()],
+        [lambda: node.subnets()[0]],
+        [node.routes, lambda routes: routes != node.routes()],
+    ):
+        with pytest.raises(UsageError, match=r"never awaited.*gather"):
+            await cluster.until(*arguments)
+    await cluster.until(lambda: asyncio.gather(node.routes(), node.subnets()), all)
+    [task] = await cluster.until(lambda: [asyncio.create_task(node.routes())])
+    assert await task
+    for call in (
+        lambda: cluster.exec(node, "true"),
+        lambda: cluster.capture(node).__aenter__(),
+        lambda: cluster.cut(node, node).__aenter__(),
+    ):
+        with pytest.raises(UsageError, match=r"pass node\.name"):
+            await call()
+
+
+@pytest.mark.podwire({"network": {"leaseDuration": "4s"}}, nodes=1)
+async def test_an_expired_lease_is_down(podwire_cluster: Cluster) -> None:
+    node = podwire_cluster.node("node-0")
+    [subnet] = await node.subnets()
+    async with podwire_cluster.cut("node-0", "etcd"):
+        [lease] = await podwire_cluster.until(node.sessions, lambda found: not found[0].up)
+    assert (lease.state, lease.prefix) == ("expired", subnet.prefix)
+
+
+@pytest.mark.podwire(network="gossip")
+async def test_a_probe_without_an_ack_is_visible(podwire_cluster: Cluster) -> None:
+    cluster, node = podwire_cluster, podwire_cluster.node("node-0")
+    async with (
+        node.events() as events,
+        cluster.capture(node.name) as packets,
+        cluster.hang("node-1/gossip"),
+    ):
+        await cluster.until(node.sessions, lambda members: not members[0].up)
+    packet = next(each for each in packets if each.outbound and each.messages)
+    message = packet.messages[0]
+    assert repr(packet).startswith(f"CapturedPacket(src={node.address!r}, dst=")
+    assert repr(message) in repr(packet)
+    assert json.dumps(message.fields) in json.dumps(dataclasses.asdict(message))
+    assert {each.peer for each in events if each.state == "missed"} == {"node-1"}

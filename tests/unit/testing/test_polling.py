@@ -76,3 +76,16 @@ def test_a_long_wait_reads_about_once_a_second() -> None:
     with pytest.raises(TimeoutError):
         virtual_until(reads.__next__, lambda _: False, timeout=600)
     assert 600 < next(reads) < 700
+
+
+@both
+def test_a_failed_result_does_not_end_the_wait(until: Any) -> None:
+    results = (podwire.Completed(code, "", "") for code in (1, 0))
+    assert until(results.__next__).exit_code == 0
+
+
+@both
+def test_an_exception_of_the_predicate_shows_the_value(until: Any) -> None:
+    with pytest.raises(IndexError) as raised:
+        until(tuple, lambda routes: routes[0])
+    assert "until: the predicate was called with: ()" in raised.value.__notes__

@@ -62,8 +62,11 @@ class Matrix:
         """Whether every source reaches every target."""
         return _distinct_results(self) <= {"ok"}
 
+    def _is_success(self) -> bool:
+        return self.ok
+
     def __bool__(self) -> bool:
-        if not self.ok:
+        if not self._is_success():
             warn_of_truth_test("the matrix has failed probes", ".ok")
         return True
 
