@@ -1,28 +1,35 @@
-"""The Protocol view and the history in a real browser, with events recorded in virtual time."""
+"""The Protocol view and the history in a real browser, for one recorded incident per network."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import json
 import re
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import pytest_asyncio
 
-import podwire
+from tests.support import protocol_page
 from tests.support.browser import CHROMIUM
-from tests.support.map_replay import FRAME, application, show
-from tests.support.protocol_view import Replay, now, watching
+from tests.support.map_replay import FRAME, show
+from tests.support.protocol_page import (
+    DELAY_S,
+    VIOLATIONS,
+    faults,
+    hops,
+    note_of,
+    record,
+    seek,
+    values,
+    violations_throughout,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
+    import podwire
     from tests.support.browser import Page
+    from tests.support.protocol_view import Replay
 
 pytestmark = [
     pytest.mark.e2e,
@@ -30,10 +37,10 @@ pytestmark = [
     pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
 ]
 
-VIOLATIONS = (Path(__file__).parents[2] / "support/ring_geometry.js").read_text().rstrip(";\n")
+# The fixtures.
+tab, page = protocol_page.tab, protocol_page.page
+
 HOSTILE = "</script></text><img src=x onerror=alert(1)><!--"
-# The view shows an event at most this long after it happened.
-DELAY_S = 0.85
 
 
 async def incident(cluster: podwire.Cluster, replay: Replay) -> None:
@@ -68,34 +75,6 @@ def recording(network: str, nodes: int) -> Replay:
     return record(incident if nodes <= 8 else everything_at_once, network=network, nodes=nodes)
 
 
-def record(scenario: Any, *file: Any, **options: Any) -> Replay:
-    async def main() -> Replay:
-        async with podwire.Cluster(*file, time="virtual", **options) as cluster:
-            await asyncio.sleep(5)
-            async with watching(cluster) as replay:
-                await scenario(cluster, replay)
-                await asyncio.sleep(2)
-        return replay
-
-    # Virtual time needs an event loop of its own.
-    with ThreadPoolExecutor() as thread:
-        return thread.submit(podwire.run, main, time="virtual").result()
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def tab(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
-    async with application(tmp_path_factory.mktemp("browser")) as page:
-        yield page
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def page(tab: Page) -> AsyncIterator[Page]:
-    tab.errors.clear()
-    yield tab
-    # The server has no cluster, and rejects the dashboard's own requests.
-    assert [error for error in tab.errors if "401" not in error] == []
-
-
 @pytest_asyncio.fixture(loop_scope="module")
 async def gossip(page: Page) -> Replay:
     """The recording of eight gossip nodes, which the page shows."""
@@ -104,49 +83,9 @@ async def gossip(page: Page) -> Replay:
     return replay
 
 
-async def seek(page: Page, time: float, selected: str = "") -> None:
-    await page.evaluate(f"view.change({{selected: '{selected}'}}), view.seek({time})")
-
-
-async def values(page: Page, selector: str, value: str = "textContent") -> Any:
-    every = f"[...document.querySelectorAll({json.dumps(selector)})]"
-    return await page.evaluate(f"{every}.map((each) => each.{value})")
-
-
-async def entries_at_end(page: Page, replay: Replay) -> list[str]:
-    """Show the end of a recording, and return what happened, oldest first."""
-    await show(page, replay.lines)
-    await page.evaluate("view.seek(player.history.end)")
-    return (await values(page, ".entries li"))[::-1]
-
-
 async def without_causes(page: Page, replay: Replay) -> list[Any]:
     return await page.evaluate(f"""import("./model/protocol/symptoms.js").then(
       ({{ withoutCauses }}) => {json.dumps(replay.lines)}.map(withoutCauses))""")
-
-
-async def hops(page: Page, selector: str) -> list[list[str]]:
-    return await values(page, f".ring-area {selector}[data-hops]", "dataset.hops.split(' ')")
-
-
-def faults(replay: Replay) -> list[float]:
-    """Return when the link is cut and healed, and when the partition starts and ends."""
-    return [event["t"] for event in replay.find("links") if not event.get("routine")]
-
-
-async def violations_throughout(page: Page, nodes: int) -> list[str]:
-    """Check the geometry at a sample of the events, from changing points of view."""
-    found = await page.evaluate(f"""(() => {{
-      const stops = player.history.stops("protocol");
-      const sample = stops.filter((_, index) => index % Math.ceil(stops.length / 24) === 0);
-      return sample.map(({{ at }}, index) => {{
-        view.change({{ selected: index % 3 ? "" : `machine/node-${{index % {nodes}}}` }});
-        view.seek(at + (index % 2) * 0.3);
-        return ({VIOLATIONS})();
-      }});
-    }})()""")
-    assert len(found) > 5
-    return [each for moment in found for each in moment]
 
 
 @pytest.mark.thorough("gossip-3", "gossip-30")
@@ -160,10 +99,6 @@ async def test_the_ring_is_legible_throughout_an_incident(
     await show(page, recording(network, nodes).lines)
     assert await violations_throughout(page, nodes) == []
     assert len(await values(page, ".ring-area .member")) == nodes
-
-
-async def note_of(page: Page, node: str) -> list[str]:
-    return await values(page, f'.ring-note[data-key="{node}"] text')
 
 
 @pytest.mark.parametrize(
@@ -195,28 +130,6 @@ async def test_hidden_causes_leave_the_blocks_but_not_the_as_numbers(page: Page)
     await seek(page, faults(replay)[0] - 0.1)
     await page.shows("/26", "Established")
     assert "64512" not in await page.evaluate("document.body.textContent")
-
-
-async def test_a_lease_agrees_with_the_api_and_runs_out_after_its_node_stops(page: Page) -> None:
-    readings = []
-
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        await replay.until(lambda: len(replay.find("subnets", node="node-1")) == 2)  # a renewal
-        readings.append((await cluster.node("node-1").subnets(), now()))
-        async with cluster.poweroff("node-1"):
-            await replay.until(lambda: not replay.via("node-0", "node-1"))
-            await asyncio.sleep(1)
-
-    replay = record(scenario, {"network": {"type": "flannel", "leaseDuration": "20s"}}, nodes=2)
-    [([lease], read_at)] = readings
-    await show(page, replay.lines)
-    await seek(page, read_at + lease.expires_in - 4.5)
-    assert await note_of(page, "node-1") == [lease.prefix, "5 s left"]
-    await page.shows("flannel: 2 leases are in use.")
-    [dropped] = replay.find("belief", tone="bad")
-    await seek(page, dropped["t"] + 0.5)
-    assert await note_of(page, "node-1") == [lease.prefix, "lease expired"]
-    await page.shows("node-0 drops the lease of node-1", "1 lease is in use.")
 
 
 async def test_the_legibility_check_finds_violations(page: Page, gossip: Replay) -> None:
@@ -315,92 +228,12 @@ async def test_the_reason_survives_an_origin_that_is_reported_late(page: Page) -
     assert "no ack, directly or through" in entries[0]
 
 
-async def pause_daemon_until_suspected(cluster: podwire.Cluster, replay: Replay) -> None:
-    """Cause one refutation; a node whose links failed would also advertise those."""
-    async with cluster.hang("node-2/gossip"):
-        await replay.until(lambda: len(replay.find("belief", state="suspect")) == 3)
-
-
-async def test_a_refutation_is_shown_at_its_node(page: Page) -> None:
-    replay = record(pause_daemon_until_suspected, network="gossip", nodes=4)
-    await show(page, replay.lines)
-    [refuted] = replay.find("note", label="refuted")
-    await seek(page, refuted["t"] + DELAY_S)
-    assert "refuted" in await values(page, ".tag-box")
-    assert any(refuted["text"] in each for each in await values(page, ".entries li"))
-
-
-@pytest.mark.parametrize("offset_s", [0, 0.3])
-async def test_a_refutation_before_the_first_report_is_listed_and_counted(
-    page: Page, offset_s: float
-) -> None:
-    replay = record(pause_daemon_until_suspected, network="gossip", nodes=4)
-    # A process that resumes refutes before it is subscribed to again, unlike a simulated one.
-    [note] = replay.find("note", node="node-2", label="refuted")
-    learned = replay.find("belief", update=note["update"])[0]
-    note.update(t=learned["t"] + offset_s, routine=True)
-    entries = "\n".join(await entries_at_end(page, replay))
-    assert re.search(r"suspects node-2.*3 of 3 know(?s:.*)node-2 hears .*4 of 4 know", entries)
-
-
-async def test_repeated_suspicions_stay_in_the_log(page: Page) -> None:
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        for _ in range(3):
-            async with cluster.hang("node-3/gossip"):
-                await replay.until(lambda: replay.belief("node-0", "node-3") == "suspect")
-            await replay.until(lambda: replay.belief("node-0", "node-3") == "alive")
-            await asyncio.sleep(2)
-
-    entries = await entries_at_end(page, record(scenario, network="gossip", nodes=4))
-    found = [
-        each for entry in entries for each in re.findall("suspects node-3|node-3 hears", entry)
-    ]
-    assert found == ["suspects node-3", "node-3 hears"] * 3
-
-
-async def test_a_line_shows_its_remaining_links_and_the_longest_detour(page: Page) -> None:
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        async with contextlib.AsyncExitStack() as cuts:
-            for index, name in enumerate(replay.ring[:-2]):
-                await cuts.enter_async_context(
-                    cluster.cut(name, ",".join(replay.ring[index + 2 :]))
-                )
-            await asyncio.sleep(20)
-
-    replay = record(scenario, network="gossip", nodes=8)
-    await show(page, replay.lines)
-    assert await violations_throughout(page, 8) == []
-
-    await seek(page, faults(replay)[-1] - 1)
-    assert await hops(page, ".detours > ") == [replay.ring]
-    assert len(await values(page, ".ring-area .relay")) == 6
-    assert "node-0 ↔ node-7 via 6 relays" in await values(page, ".tag-box")
-    assert await values(page, ".ring-area .faults *", "classList[1]") == ["intact"] * 7
-    assert await values(page, ".ring-summary li") == ["21 of 28 links cut", "20 more detours"]
-    await page.shows(f"Packets take a detour: {' ↔ '.join(replay.ring)}.")
-    routes = [each for each in await values(page, ".entries li") if "sends packets" in each]
-    assert 1 <= len(routes) <= 5
-    assert "more route changes" in " ".join(routes)
-
-
 async def test_weave_explains_a_detour_with_the_error_of_the_connection(page: Page) -> None:
     replay = recording("weave", 4)
     await show(page, replay.lines)
     await seek(page, faults(replay)[1] - 0.1, "machine/node-0")
     [reason] = await values(page, ".facts .line")
     assert re.fullmatch(r"node-0 reaches node-3 only through node-\d: .+", reason)
-
-
-async def test_a_one_way_cut_shows_its_direction(page: Page) -> None:
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        async with cluster.cut("node-2", "node-0", one_way=True):
-            await asyncio.sleep(2)
-
-    replay = record(scenario, network="gossip", nodes=3)
-    await show(page, replay.lines)
-    await seek(page, faults(replay)[0] + 1)
-    assert "cut from node-2 to node-0" in await values(page, ".tag-box")
-    assert len(await values(page, ".ring-area .faults .head")) == 1
 
 
 async def test_the_sides_of_a_partition_disagree(page: Page, gossip: Replay) -> None:
@@ -463,32 +296,6 @@ async def test_bgp_shows_the_hold_timer_while_it_has_not_noticed_a_cut(page: Pag
         ["machine/node-0", "node-0's hold timer for node-2"],
         ["machine/node-2", "node-2's hold timer for node-0"],
     ]
-
-
-async def test_racks_show_the_routers_and_all_their_sessions(page: Page) -> None:
-    async def scenario(cluster: podwire.Cluster, replay: Replay) -> None:
-        still_up = "Established", "silent"
-        await asyncio.sleep(2)
-        async with cluster.cut("tor-1", "spine-0"), cluster.crash("tor-0"):
-            await replay.until(lambda: replay.belief("tor-1", "spine-0") not in still_up)
-            await asyncio.sleep(3)
-        await replay.until(lambda: replay.belief("node-0", "tor-0") == "Established")
-
-    replay = record(scenario, network="calico", nodes=3, racks=2)
-    await show(page, replay.lines)
-    await seek(page, faults(replay)[0] - 0.5)
-    assert sorted(await hops(page, ".sessions .good")) == [
-        ["node-0", "tor-0"],
-        ["node-1", "tor-1"],
-        ["node-2", "tor-0"],
-        *(["spine-0", tor] for tor in ("tor-0", "tor-1")),
-        *(["spine-1", tor] for tor in ("tor-0", "tor-1")),
-    ]
-    await page.shows("7 of 7 sessions up")
-    await seek(page, faults(replay)[-1] - 1)
-    assert ["spine-0", "tor-1"] in await hops(page, ".sessions .bad")
-    assert await values(page, ".ring-area [data-status=down]", "dataset.key") == ["machine/tor-0"]
-    assert await violations_throughout(page, 3) == []
 
 
 async def test_hidden_causes_leave_the_beliefs_but_not_the_faults(page: Page) -> None:
