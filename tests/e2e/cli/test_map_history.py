@@ -44,6 +44,7 @@ WATCH_COUNTDOWN = """async (frame, start, expires_at, draws) => {
   recorder.addFrame({ ...frame, now, timers: [{ key: "", text: "Eviction", expires_at }] });
   const view = new MapView(new Player(recorder.history, true), stop.signal, {
     probe: { element: document.createElement("div"), setLive() {} },
+    packets: { element: document.createElement("div"), update() {} },
     health: () => (drawings++, { connection: "live", warning: "" }),
     actor: () => null,
     advance: () => recorder.advance(now),
