@@ -25,7 +25,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
-    from podwire.emulator.host.control.node_messages import Namespace
+    from podwire.emulator.host.control.node_messages import CaptureChunk, Namespace
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.map.core.actions import Json
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 # The machine collects packets for this long, so that a busy link causes few lines.
 INTERVAL_S: Final = 0.2
 RETRY_S: Final = 1.0
+# Between two checks of whether the machine still runs.
+CHECK_INTERVAL_S: Final = 1.0
 # For a machine's first response.
 RESPONSE_TIMEOUT_S: Final = 5.0
 
@@ -49,6 +51,7 @@ class PacketStream:
         """Raise UsageError for an invalid query."""
         self._status = status
         self._transport = transport
+        self._check_at = 0.0
         try:
             self._point = CapturePoint.from_query(query)
         except ValueError as error:
@@ -88,9 +91,29 @@ class PacketStream:
                 netns = _namespace_of(point, await client.netns())
             chunks = client.capture(netns, point.interface, interval_s=INTERVAL_S)
             async with contextlib.aclosing(chunks):
-                async for chunk in chunks:
+                while chunk := await self._next_chunk(chunks):
                     if line := listing.line_of(chunk):
                         yield line
+
+    async def _next_chunk(self, chunks: AsyncGenerator[CaptureChunk, None]) -> CaptureChunk | None:
+        """Return None at the end; raises PodwireError if the machine is down.
+
+        A machine that hangs or has no power keeps its connection open, and looks like an idle one.
+        """
+        loop = asyncio.get_running_loop()
+        reading = asyncio.ensure_future(anext(chunks, None))
+        try:
+            while True:
+                await asyncio.wait([reading], timeout=max(0, self._check_at - loop.time()))
+                if reading.done():
+                    return reading.result()
+                for machine in machines_of(await self._status()):
+                    if machine["name"] == self._point.machine and (reason := why_down(machine)):
+                        raise PodwireError(reason)
+                self._check_at = loop.time() + CHECK_INTERVAL_S
+        finally:
+            reading.cancel()
+            await asyncio.gather(reading, return_exceptions=True)
 
     def _sockets(self, machines: Mapping[str, ComponentStatus]) -> dict[str, Sockets]:
         """Return the real sockets of the machines; those in virtual time are simulated."""
