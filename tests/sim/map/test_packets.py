@@ -22,14 +22,14 @@ async def first_with(lines, text):
 
 
 @pytest.mark.slow
-def test_every_offered_interface_is_captured_and_a_capture_outlasts_a_crash():
+def test_every_offered_interface_is_captured_and_a_capture_outlasts_its_machine():
     async def scenario(cluster, source):
         def stream(query):
             return contextlib.aclosing(source.frames(parse_qs(query)))
 
         await cluster.apply(pod("web"))
         await cluster.wait("pod/web")
-        for key in ("pod/default/web", "machine/node-1", "link/node-0/node-1"):
+        for key in ("pod/default/web", "machine/node-1", "machine/etcd", "link/node-0/node-1"):
             async with stream(f"selected={key}") as frames:
                 points = (await anext(frames))["details"]["capture_points"]
             assert len(points) >= 2
@@ -43,12 +43,17 @@ def test_every_offered_interface_is_captured_and_a_capture_outlasts_a_crash():
 
         async with stream("packets=node-0&peer=controlplane") as lines:
             await first_with(lines, "> 6443")
+        async with stream("packets=node-0&peer=gateway") as lines:
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(first_with(lines, "> 6443"), 15)
 
         async with stream("packets=node-0&peer=node-1") as lines:
             await first_with(lines, "KEEPALIVE")
-            async with cluster.crash("node-0"):
-                assert await first_with(lines, "problem") == {"problem": "node-0 does not respond"}
-            await first_with(lines, "BGP")
+            for fault in (cluster.hang, cluster.crash):
+                async with fault("node-0"), asyncio.timeout(3):
+                    line = await first_with(lines, "problem")
+                    assert line == {"problem": "node-0 does not respond"}
+                await first_with(lines, "BGP")
 
     async def main():
         options = {"network": "calico", "control_traffic": "emulated", "time": "virtual"}

@@ -46,8 +46,10 @@ class Neighbors:
         own = topology.by_name[point.machine]
         self._own_addresses = {nic.name: nic.addresses[0].ip for nic in own.interfaces}
         # The servers share the gateway's MAC address, so their IP addresses identify them.
-        peer = topology.by_name.get(point.peer)
-        self._server_addresses = peer.addresses if peer and peer.kind == "server" else ()
+        self._peer = topology.by_name.get(point.peer)
+        self._server_addresses = {
+            address for server in topology.of_kind("server") for address in server.addresses
+        }
         self._macs: dict[str, bytes] = {}
         self._by_mac: dict[bytes, tuple[str, Neighbor]] = {}
         for machine in topology.machines:
@@ -61,10 +63,12 @@ class Neighbors:
 
     def is_on_link(self, frame: bytes, *, outbound: bool) -> bool:
         """Return whether a frame is from or to the point's peer; without one, all frames are."""
-        if not self._point.peer:
+        if self._peer is None:
             return True
-        if self._server_addresses:
-            return _other_ip(frame, outbound) in self._server_addresses
+        if self._peer.kind == "server":
+            return _other_ip(frame, outbound) in self._peer.addresses
+        if self._peer.kind == "gateway" and _other_ip(frame, outbound) in self._server_addresses:
+            return False
         mac = _other_mac(frame, outbound)
         return mac == self._macs[self._point.peer] or ethernet.is_group(mac)
 

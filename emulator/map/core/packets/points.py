@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from podwire.emulator.diagnosis.core.views import objects
 from podwire.emulator.map.core.query import single_values
 from podwire.emulator.map.core.snapshot import root_namespace
-from podwire.emulator.net.topology import NIC
+from podwire.emulator.net.topology import MANAGEMENT_NIC, NIC
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 # The choices in a menu.  The others can be reached by selecting their pod or machine.
 MAX_POINTS: Final = 40
+# These kinds of machines have no emulated kernel.
+_WITHOUT_CAPTURE: Final = ("server", "gateway")
 # The query's names for the fields of a ``CapturePoint``.
 _PARAMETERS: Final = ("packets", "interface", "peer", "pod")
 
@@ -57,7 +59,9 @@ def capture_points(evidence: Evidence, selected: str) -> list[Json]:
     kind, _, name = selected.partition("/")
     first, _, second = name.partition("/")
     points: list[CapturePoint] = []
-    if kind == "machine":
+    if kind == "machine" and machines[name].kind in _WITHOUT_CAPTURE:
+        points = _facing(machines[name], evidence)
+    elif kind == "machine":
         points = _of_machine(machines[name], evidence)
     elif kind == "link":
         points = _of_link(machines[first], machines[second])
@@ -66,8 +70,7 @@ def capture_points(evidence: Evidence, selected: str) -> list[Json]:
         points = [CapturePoint(machine.name, nic.name) for machine, nic in ports]
     elif kind == "pod" and (pod := evidence.get("Pod", second, first)):
         points = _of_pod(pod, evidence)
-    # Servers and the gateway have no emulated kernel.
-    points = [each for each in points if machines[each.machine].kind not in ("server", "gateway")]
+    points = [each for each in points if machines[each.machine].kind not in _WITHOUT_CAPTURE]
     return [each.to_json(second if each.pod else each.machine) for each in points[:MAX_POINTS]]
 
 
@@ -77,6 +80,19 @@ def _of_machine(machine: Machine, evidence: Evidence) -> list[CapturePoint]:
         devices = sorted(root_namespace(node)["devices"], key=lambda each: each["kind"] == "veth")
         names += [device["name"] for device in devices]
     return [CapturePoint(machine.name, name) for name in dict.fromkeys(names)]
+
+
+def _facing(machine: Machine, evidence: Evidence) -> list[CapturePoint]:
+    """Return the far ends of a machine's links."""
+    if evidence.topology.is_routed:
+        # The topology does not list the NICs of the management network.
+        nodes = evidence.topology.of_kind("node")
+        return [CapturePoint(node.name, MANAGEMENT_NIC) for node in nodes]
+    return [
+        CapturePoint(neighbor.name, nic.name, peer=machine.name)
+        for own_nic in machine.interfaces
+        for neighbor, nic in evidence.topology.ports[own_nic.segment]
+    ]
 
 
 def _of_link(one: Machine, other: Machine) -> list[CapturePoint]:
