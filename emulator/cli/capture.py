@@ -23,6 +23,7 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.pod_references import find_pod
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.wire.pcapng import wireshark_option
 
 if TYPE_CHECKING:
     import argparse
@@ -154,7 +155,7 @@ def wireshark_options(vxlan_ports: Iterable[int], machines: Sequence[ComponentSt
     for machine in machines:
         protocols.setdefault(machine.get("vxlan_port", 0), "vxlan")
         protocols.setdefault(machine.get("carrier_port", 0), "ip")
-    return " ".join(f"-d udp.port=={port},{protocols[port]}" for port in sorted(protocols) if port)
+    return " ".join(wireshark_option(port, protocols[port]) for port in sorted(protocols) if port)
 
 
 async def _capture(

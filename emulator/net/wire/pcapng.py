@@ -118,3 +118,8 @@ def parse_packet(body: bytes) -> CapturedPacket:
         flags = value if (code, length) == (_EPB_FLAGS, 4) else 0
     outbound = flags & 3 == _OUTBOUND
     return CapturedPacket(index, high << 32 | low, body[20 : 20 + kept], outbound)
+
+
+def wireshark_option(udp_port: int, protocol: str) -> str:
+    """Return the option that tells Wireshark a port's protocol, which a file cannot record."""
+    return f"-d udp.port=={udp_port},{protocol}"

@@ -142,10 +142,13 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     far = web["spec"]["nodeName"]
     await open_view(page, f"#/network?selected=link/node-0/{far}&tab=packets")
     await page.until(found("#capture-state.good"))
+    # The filter is set before the first such packet, and outlasts the updates.
+    await page.evaluate(f"Object.assign({found('#packet-filter')}, {{value: 'HTTP'}}).onchange()")
     cluster.kubectl("exec", "client", "--", "curl", "-s", "-A", HOSTILE, web["status"]["podIP"])
     await page.until(f"{found('.packet-list')}.textContent.includes('200 OK')")
-    await page.evaluate(f"Object.assign({found('#packet-filter')}, {{value: 'HTTP'}}).onchange()")
     assert await texts(page, ".packet-list b") == ["HTTP", "HTTP"]
+    assert await texts(page, "#packet-filter :checked") == ["HTTP"]
+    await page.shows("-d udp.port==8472,vxlan")
 
     await page.click(".packet-list [role=rowgroup] > :first-child")
     outer = ["Real UDP", "Ethernet", "IPv4", "UDP", "VXLAN"]
@@ -158,6 +161,18 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     saved = await page.download("#save-packets", tmp_path)
     _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
     assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
+
+    await page.click(item("service/default/web"))
+    await page.shows("has no interface to capture at")
+    for line, point in {
+        ".pill.tunnel": "eth0",
+        ".cable[data-ends=etcd]": "node-0 eth0 ↔ etcd",
+        ".pill.control": "eth0",
+        ".cable[data-ends=node-0]": "node-0 eth0",
+    }.items():
+        await page.click(f".picture {line}")
+        await page.until(f"{found('#capture-point :checked')}.text.endsWith('{point}')")
+        await page.shows("Capturing")
 
     def is_captured() -> bool:
         return "promiscuity 1" in cluster.node("node-0", "ip", "-d", "link", "show", "cni0").out

@@ -16,6 +16,7 @@
  * @property {string[]} protocols From the outermost one.
  * @property {string} tunnel The encapsulation, or "".
  * @property {string} summary
+ * @property {string[]} wireshark_options Those with which Wireshark decodes its tunnels.
  * @property {Layer[]} layers
  * @property {string} block Its block of a pcapng file, in Base64.
  * @property {number} offset Where the packet begins in the block.
@@ -34,6 +35,8 @@
 export const MAX_PACKETS = 1000;
 // Of their JSON. A pod's TCP segments have up to 64 KiB each.
 export const MAX_CHARACTERS = 16_000_000;
+// The filter can wait for these. A BGP session, for example, is silent for up to a minute.
+const COMMON_PROTOCOLS = ["ARP", "BGP", "DNS", "HTTP", "ICMP", "TCP", "UDP"];
 
 const decoded = (base64) => Uint8Array.from(atob(base64), (each) => each.charCodeAt(0));
 
@@ -98,8 +101,14 @@ export class Capture {
 
   /** The choices for the filter, which include its present value. */
   get protocols() {
-    const names = new Set([this.filter, ...this.packets.flatMap(({ protocols }) => protocols)]);
+    const seen = this.packets.flatMap(({ protocols }) => protocols);
+    const names = new Set([this.filter, ...COMMON_PROTOCOLS, ...seen]);
     return [...names].filter(Boolean).sort((one, other) => one.localeCompare(other));
+  }
+
+  /** The options with which Wireshark decodes the listed packets. */
+  get wiresharkOptions() {
+    return [...new Set(this.listed.flatMap((packet) => packet.wireshark_options))].sort().join(" ");
   }
 
   /** Returns the listed packets as a pcapng file. */

@@ -96,6 +96,11 @@ class Listing:
             "t": at,
             "outbound": outbound,
             **_columns(list(_own_layers(root)) or [root]),
+            "wireshark_options": [
+                pcapng.wireshark_option(layer.fields["dst_port"], "vxlan")
+                for layer in found
+                if layer.protocol == "UDP" and layer.child("VXLAN")
+            ],
             "layers": layers,
             "block": base64.b64encode(pcapng.packet(0, at, frame, outbound=outbound)).decode(),
             "offset": _FRAME_OFFSET,

@@ -20,7 +20,7 @@ from podwire.emulator.diagnosis.core.model.obstacle import sides
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.geometry import arc, rounded, vertical
 from podwire.emulator.map.core.scene.places import LEFT
-from podwire.emulator.map.core.scene.shapes import path
+from podwire.emulator.map.core.scene.shapes import between, path
 from podwire.emulator.map.core.scene.space import Drawing, spots_on
 from podwire.emulator.map.core.wording import join_present
 
@@ -217,9 +217,9 @@ def _curve(
     style = f"session {session['protocol'].lower()}"
     title = element("title", f"{session['protocol']}: {session['state']}")
     if session["up"]:
-        yield element("path", title, d=data, class_=style)
+        yield between(element("path", title, d=data, class_=style), one, other)
     else:
-        yield element("path", title, d=data, class_=f"{style} down")
+        yield between(element("path", title, d=data, class_=f"{style} down"), one, other)
         yield layout.space.break_mark(mark_spot)
 
 

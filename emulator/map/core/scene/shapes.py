@@ -43,6 +43,12 @@ def path(data: str, style: str) -> Element:
     return element("path", d=data, class_=style)
 
 
+def between(line: Element, *cards: str) -> Element:
+    """Name the machines at a line's ends, where a click on it captures; groups are left out."""
+    names = [card.removeprefix("machine/") for card in cards if card.startswith("machine/")]
+    return line._replace(attributes={**line.attributes, "data-ends": " ".join(names)})
+
+
 def text(content: str, x: float, y: float, style: str = "", width: float = 900) -> Element:
     """Return a line of text, centered vertically on ``y`` and shortened to ``width``.
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.map.core.scene.geometry import rounded, vertical
 from podwire.emulator.map.core.scene.inventory import per_ip_version
 from podwire.emulator.map.core.scene.places import SEGMENT_ENDS_WIDTH, WIRE_SPINE
-from podwire.emulator.map.core.scene.shapes import path, rect, selectable, text
+from podwire.emulator.map.core.scene.shapes import between, path, rect, selectable, text
 from podwire.emulator.map.core.scene.space import spots_on
 from podwire.emulator.map.core.scene.typography import width_of
 from podwire.emulator.map.core.snapshot import key
@@ -55,7 +55,8 @@ class FaultLine(NamedTuple):
 
     def draw(self) -> Element:
         """Return the line without its label."""
-        return path(rounded(self.corners), f"fault {self.fault.tone}")
+        line = path(rounded(self.corners), f"fault {self.fault.tone}")
+        return between(line, *(key("machine", end) for end in (*self.fault.near, *self.fault.far)))
 
 
 def areas(layout: Layout) -> Iterator[Element]:
@@ -90,7 +91,8 @@ def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
             style = "cable loaded"
         else:
             style = "cable"
-        yield path(vertical(layout.port(card, "nic"), layout.lanes_of(card).wire), style)
+        cable = path(vertical(layout.port(card, "nic"), layout.lanes_of(card).wire), style)
+        yield between(cable, card)
 
 
 def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:

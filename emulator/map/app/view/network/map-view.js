@@ -12,6 +12,7 @@ import {
 } from "../../model/map.js";
 import { h, isShortcut, setText } from "../elements.js";
 import { changeQuery, currentRoute } from "../links.js";
+import { keyOfLine } from "../packets/lines.js";
 import { patch } from "../patch.js";
 import { protocolView } from "../protocol/stage.js";
 import { flowsTab } from "./flows.js";
@@ -149,9 +150,11 @@ export class MapView {
   }
 
   /** Handles a click or Enter on the picture or the ring. */
-  #choose(key, { type, shiftKey, target }) {
+  #choose(key, event) {
+    const { type, shiftKey, target } = event;
     const { opened, selected = "", tab } = currentRoute().query;
     const { isLive, view } = this.#player;
+    if (tab === "packets" && type === "click") key ||= keyOfLine(event);
     const chosen = (shiftKey && linkKey(selected, key)) || key;
     if (key.startsWith("group/") && isLive) this.change({ opened: key === opened ? "" : key });
     else if (!key) this.change({ selected: "", tab: tab === "details" ? "" : tab });

@@ -9,7 +9,7 @@ import { packetView } from "./layers.js";
 import { packetList } from "./list.js";
 
 const HINT =
-  "Select a machine, one of its interfaces or a pod to capture its packets. " +
+  "Select a cable, a tunnel, a machine, an interface or a pod to capture its packets. " +
   "For a link, select one machine and Shift+click the other.";
 
 const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
@@ -27,7 +27,7 @@ export class PacketsPanel {
   /** @type {import("../../model/packets.js").Line | null} The newest line of the open stream. */
   #line = null;
   #problem = "";
-  #isOpen = false;
+  #isShown = false;
   #isStopped = false;
 
   #points = h("select", { id: "capture-point", "aria-label": "Interface" });
@@ -36,6 +36,7 @@ export class PacketsPanel {
   #save = button("save-packets", "Save pcapng", () => this.#download());
   #state = h("span", { id: "capture-state", role: "status" });
   #counts = h("span", { class: "soft" });
+  #wireshark = h("p", { class: "wireshark-options soft" });
   #list = packetList((packet) => this.#open(packet));
   #packet = h("div", { class: "opened-packet" });
   #hint = h("p", { class: "soft empty" }, HINT);
@@ -68,27 +69,36 @@ export class PacketsPanel {
       this.#list.element,
       this.#packet,
       h("p", { class: "capture-status" }, this.#state, this.#counts),
+      this.#wireshark,
     );
     this.element = h("div", { class: "packets-tab" }, this.#hint, this.#content);
   }
 
   /**
-   * Follows the URL's tab, selection and interface. Without a new point, the packets stay.
+   * Follows the URL's tab, selection and interface. Without a selection, the packets stay.
    *
    * @param {Record<string, string>} query
    * @param {import("../../model/map.js").Frame["details"]} details Those of the newest frame.
    */
   update({ tab, selected = "", at = "" }, details) {
-    this.#isOpen = tab === "packets";
-    const points = (details?.key === selected && details.capture_points) || [];
+    const isOpen = tab === "packets";
+    const selection = details?.key === selected ? details : null;
+    const points = selection?.capture_points ?? [];
     const wanted = `${selected} ${at}`;
-    if (this.#isOpen && points.length) {
+    if (isOpen && points.length) {
       // A machine that is down lists fewer interfaces, which must not end a capture.
       const fallback = (wanted === this.#chosenFor && this.#point) || points[0];
       const point = points.find(({ name }) => name === (at || fallback.name)) ?? fallback;
       this.#chosenFor = wanted;
       this.#choose(point, points.includes(point) ? points : [...points, point]);
     }
+    // The packets of an earlier selection would be taken for those of this one.
+    const hasNoInterface = selection && !points.length && wanted !== this.#chosenFor;
+    const reason = hasNoInterface ? `${selection.title} has no interface to capture at. ` : "";
+    setText(this.#hint, reason + HINT);
+    this.#isShown = isOpen && Boolean(this.#point) && !hasNoInterface;
+    this.#hint.hidden = this.#isShown;
+    this.#content.hidden = !this.#isShown;
     this.#points.disabled = !points.length;
     this.#connect();
   }
@@ -100,13 +110,11 @@ export class PacketsPanel {
     this.#point = point;
     this.#capture.clear();
     this.#isStopped = false;
-    this.#hint.hidden = true;
-    this.#content.hidden = false;
     this.#open(null);
   }
 
   #connect() {
-    const query = this.#isOpen && !this.#isStopped && this.#point?.query;
+    const query = this.#isShown && !this.#isStopped && this.#point?.query;
     if (!this.#stream.show(query || "")) return;
     this.#line = null;
     this.#problem = "";
@@ -154,6 +162,9 @@ export class PacketsPanel {
   #draw() {
     const { listed, packets, protocols, filter, skipped, discarded, gaps, start } = this.#capture;
     patch(this.#filter, option("", "All protocols"), ...protocols.map((it) => option(it, it)));
+    const options = this.#capture.wiresharkOptions;
+    this.#wireshark.hidden = !options;
+    patch(this.#wireshark, "Wireshark and tshark decode the file with ", tree("code", {}, options));
     this.#list.update(listed, start, this.#opened);
     this.#save.disabled = !listed.length;
     setText(this.#stop, this.#isStopped ? "Resume" : "Stop");

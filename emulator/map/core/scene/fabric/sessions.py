@@ -12,6 +12,7 @@ from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import control
 from podwire.emulator.map.core.scene.geometry import along, beside, rounded
 from podwire.emulator.map.core.scene.places import STRIP_HEIGHT
+from podwire.emulator.map.core.scene.shapes import between
 from podwire.emulator.map.core.scene.space import Drawing
 from podwire.emulator.map.core.scene.typography import width_of
 
@@ -136,5 +137,6 @@ def _draw_beside_links(on_links: Mapping[_Span, SessionEnd], layout: FabricLayou
             marks.append(layout.space.break_mark(spot))
         tooltip = f"BGP between {end.machine} and {end.peer}: {end.session['state']}"
         data = rounded(corners, radius=5)
-        lines.append(element("path", element("title", tooltip), d=data, class_=style))
+        line = element("path", element("title", tooltip), d=data, class_=style)
+        lines.append(between(line, span.upper_card, span.lower_card))
     return Drawing(lines, marks)
