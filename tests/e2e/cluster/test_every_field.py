@@ -398,7 +398,7 @@ async def flannel_interface(cluster: Cluster) -> None:
 
 @check("flannel", "network.leaseDuration")
 async def flannel_lease(cluster: Cluster) -> None:
-    await expect(cluster, "edge", "journalctl -u flanneld", r"Waiting for (29|30)m\S* to renew")
+    await expect(cluster, "late", "journalctl -u flanneld", r"Waiting for (29|30)m\S* to renew")
 
 
 @check("calico", "network.holdTime")
