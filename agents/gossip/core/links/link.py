@@ -83,6 +83,7 @@ class LinkPolicy:
     patience: float = 1.0
     clean_answers: int = 0
     hold_down_s: float = 0.0
+    measures_latency: bool = False
 
     @classmethod
     def of(cls, settings: GossipSettings) -> LinkPolicy:

@@ -18,11 +18,13 @@ import math
 from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
+from podwire.agents.gossip.core.links.estimator import Cost
 from podwire.agents.gossip.core.links.link import Link, LinkState, Route
 from podwire.agents.gossip.core.links.survey import Survey, clean_answers
 
 if TYPE_CHECKING:
     import random
+    from collections.abc import Collection
 
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.link import LinkPolicy
@@ -82,6 +84,7 @@ class LinkMonitor:
     ) -> None:
         self.has_changes = False
         self.down: set[int] = set()
+        self.missing: frozenset[int] = frozenset()
         self.lossy: set[int] = set()
         self.very_slow: set[int] = set()
         self._graph = graph
@@ -191,6 +194,22 @@ class LinkMonitor:
             self._confirmed |= self.down & self._graph.nodes.keys()
         return frozenset(self.down & self._confirmed)
 
+    def costs(self) -> dict[int, Cost]:
+        """Return the costs to advertise: those of the links that are not ordinary."""
+        lossy, slow = self.lossy_links(), self.very_slow
+        return {peer: Cost(is_lossy=peer in lossy, is_slow=peer in slow) for peer in lossy | slow}
+
+    def set_missing(self, addresses: Collection[int], now: float) -> None:
+        """Take all nodes to which the topology has no link; these are down without any ping."""
+        before, self.missing = self.missing, frozenset(addresses)
+        for address in before - self.missing:
+            self.forget(address, now)
+        for address in self.missing - before:
+            self._link(address).assume_down()
+            self.down.add(address)
+            self._confirmed.add(address)
+            self.has_changes = True
+
     def lossy_links(self) -> frozenset[int]:
         """Return the links to advertise as lossy."""
         if self._survey.is_running:
@@ -219,6 +238,8 @@ class LinkMonitor:
 
     def check(self, address: int, now: float) -> None:
         """Test the link to a node."""
+        if address in self.missing:
+            return
         link = self._link(address)
         link.check(now)
         self._pinger.schedule(link)
