@@ -60,6 +60,10 @@ DESCRIPTIONS: Final[Mapping[str, str]] = {
         "How long paths avoid a link that has failed repeatedly, after its last outage. With `0`, "
         "they use it whenever it works. It needs the behavior `podwire`."
     ),
+    "metric": (
+        "With `hops`, packets take the path with the fewest relays. With `latency`, they take the "
+        "one with the shortest measured round trip, which needs the behavior `podwire`."
+    ),
 }
 
 
@@ -89,14 +93,27 @@ def read_settings(fields: Fields, profile: GossipSettings) -> GossipSettings:
         gossip_to_dead_s=_duration(fields, "gossipToDeadTime", profile.gossip_to_dead_s, 0.0),
         extensions=fields.choice("behavior", "podwire", ("podwire", "memberlist")) == "podwire",
         flap_hold_down_s=_duration(fields, "flapHoldDown", profile.flap_hold_down_s, 0.0),
+        metric=fields.choice("metric", profile.metric, ("hops", "latency")),
     )
-    if settings.flap_hold_down_s != profile.flap_hold_down_s and not settings.extensions:
-        raise UsageError(
-            f"{fields.path('flapHoldDown')}: has no effect with the behavior memberlist, which "
-            "does not route around links; remove one of the two fields"
-        )
+    _check_routing_fields(fields, settings, profile)
     _check_probe_timeout(fields, settings)
     return _with_lifeguard(fields.mapping("lifeguard"), settings)
+
+
+def _check_routing_fields(
+    fields: Fields, settings: GossipSettings, profile: GossipSettings
+) -> None:
+    """Raise UsageError for a setting of the routing if the behavior has no routing."""
+    changed = {
+        "flapHoldDown": settings.flap_hold_down_s != profile.flap_hold_down_s,
+        "metric": settings.metric != profile.metric,
+    }
+    for name, is_changed in changed.items():
+        if is_changed and not settings.extensions:
+            raise UsageError(
+                f"{fields.path(name)}: has no effect with the behavior memberlist, which "
+                "does not route around links; remove one of the two fields"
+            )
 
 
 def _with_lifeguard(fields: Fields | None, settings: GossipSettings) -> GossipSettings:

@@ -238,6 +238,13 @@ class NodeNetwork:
         """
         return {}
 
+    def detour_reasons(self) -> Mapping[str, str]:
+        """Map nodes of ``detours`` to why their path was chosen, such as "the fastest path".
+
+        The map shows the reason beside the relays.
+        """
+        return {}
+
     def link_problems(self) -> Mapping[str, str]:
         """Map each node whose direct link does not work to the problem, for ``podwire diagnose``.
 

@@ -39,6 +39,8 @@ class Belief(NamedTuple):
     timer: tuple[str, float, float, str] = ("", 0.0, 0.0, "")
     # All relays to the peer's pods, starting with ``via``, if the daemon knows them.
     relays: tuple[str, ...] = ()
+    # Why the daemon has chosen these relays; see ``NodeNetwork.detour_reasons``.
+    reason: str = ""
 
 
 class Fact(NamedTuple):
@@ -154,7 +156,7 @@ class ProtocolReport:
         self._is_behind = len(self._events) >= MAX_EVENTS
 
     def _changes(self, peer: str, old: Belief, new: Belief, source: str) -> None:
-        state, tone, text, update, via, (label, since, until, about), relays = new
+        state, tone, text, update, via, (label, since, until, about), relays, reason = new
         routine, origin = self._is_behind, {}
         if routine and update:
             origin = {"update": update}
@@ -170,6 +172,7 @@ class ProtocolReport:
         if via != old.via or relays not in ((), old.relays):
             how = "directly" if via == peer else f"through {listed(relays or [via])}"
             text = f"sends packets for {peer} {how}" if via else f"has no route to {peer}"
+            text += f": {reason}" if reason else ""
             self.add("route", peer, via=via, text=f"{self.node} {text}", routine=routine)
         if old.timer[0] not in ("", label):
             self.add("timer", peer, label=old.timer[0], routine=True)

@@ -81,8 +81,10 @@ def _record(record: messages.Alive | MemberRecord) -> dict[str, Any]:
     report = parse_report(record.meta) or NO_PROBLEMS
     links = {
         f"links_{problem}": tuple(map(format_ip, sorted(addresses)))
-        for problem, addresses in report._asdict().items()
+        for problem, addresses in report.groups().items()
     }
+    round_trips = sorted((report.round_trips or {}).items())
+    links["links_rtt"] = tuple(f"{format_ip(peer)}={ms}ms" for peer, ms in round_trips)
     return {
         "incarnation": record.incarnation,
         "address": format_ip(record.ip),

@@ -49,10 +49,14 @@ class Refuted(NamedTuple):
 
 
 class PathChanged(NamedTuple):
-    """``helper`` is now the first relay to a node; "" if packets for it take no detour."""
+    """``helper`` is now the first relay to a node; "" if packets for it take no detour.
+
+    ``reason`` has the round trips if latency has chosen the path, and may be all that has changed.
+    """
 
     name: str
     helper: str
+    reason: str = ""
 
 
 class UserEventReceived(NamedTuple):

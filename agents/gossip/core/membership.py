@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.keyring import KeyRing
+    from podwire.agents.gossip.core.links.paths import FastestPath
     from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.messages import Message
     from podwire.agents.gossip.core.outbox import Datagram
@@ -236,6 +237,11 @@ class Membership:
     def next_hops(self) -> Mapping[str, str]:
         """The first relay to each node that is not reached directly."""
         return {} if self._router is None else self._router.next_hops
+
+    @property
+    def fastest_paths(self) -> Mapping[str, FastestPath]:
+        """The round trips of those detours that the metric ``latency`` has chosen."""
+        return {} if self._router is None else self._router.fastest_paths
 
     def node_at(self, address: int) -> MemberRecord | None:
         """Return the live node at a member address, if this member routes."""

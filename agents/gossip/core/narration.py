@@ -13,7 +13,7 @@ from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.emulator.net.addr import Prefix
@@ -37,6 +37,11 @@ _PROBLEMS: Final = {
 def problems_of(record: MemberRecord) -> dict[int, LinkProblem]:
     """Return the problems that a member's record has, by the address of the peer."""
     return (parse_report(record.meta) or NO_PROBLEMS).problems()
+
+
+def round_trips_of(record: MemberRecord) -> Mapping[int, int] | None:
+    """Return the round trips that a member's record has; None if it does not route by latency."""
+    return (parse_report(record.meta) or NO_PROBLEMS).round_trips
 
 
 def describe_problems(record: MemberRecord, members: Iterable[MemberRecord]) -> str:
@@ -91,7 +96,7 @@ def relayed_pairs(relay: int, members: Iterable[MemberRecord]) -> list[tuple[str
     All nodes compute the same symmetric paths, so the relay repeats the computation of one end.
     """
     nodes = {m.ip: m for m in members if m.state not in GONE and NodeTags.are_in(m.meta)}
-    if not any(map(problems_of, nodes.values())):
+    if not any(problems_of(node) or round_trips_of(node) for node in nodes.values()):
         return []
     reports = {address: parse_report(node.meta) or NO_PROBLEMS for address, node in nodes.items()}
     suspected = {address for address, node in nodes.items() if node.state is MemberState.SUSPECT}

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 class PodRoute(NamedTuple):
     """The route to the pods of ``node``, by its own address or by that of a ``relay``.
 
-    With IPv6, the route to a node's first subnet also leads to its ``subnet6``.
+    With IPv6, the route to a node's first subnet also leads to its ``subnet6``.  ``reason`` says
+    why the relay was chosen, unless that is only the lack of a good direct link.
     """
 
     subnet: Prefix
@@ -41,10 +42,13 @@ class PodRoute(NamedTuple):
     node: str
     relay: str = ""
     subnet6: Prefix | None = None
+    reason: str = ""
 
     @property
     def note(self) -> str:
         """What the route is for, for traces."""
+        if self.reason:
+            return f"pods of {self.node}, through {self.relay}: {self.reason}"
         return _note(self.node, self.relay)
 
 
@@ -124,6 +128,7 @@ class PodRoutes:
         self._invalid: dict[str, list[str]] = {}
         # The first relay to each node that is not reached directly.
         self._next_hops: dict[str, str] = {}
+        self._reasons: dict[str, str] = {}
         self._routes: dict[Prefix, PodRoute] = {}
         # Subnets whose routes may have changed.
         self._open: set[Prefix] = set()
@@ -210,6 +215,12 @@ class PodRoutes:
             if before.get(name) != self._next_hops.get(name):
                 self._reroute(name)
 
+    def set_reasons(self, reasons: Mapping[str, str]) -> None:
+        """Set the ``PodRoute.reason`` for each node that has one."""
+        for name, _ in reasons.items() ^ self._reasons.items():
+            self._reroute(name)
+        self._reasons = dict(reasons)
+
     def _reroute(self, name: str) -> None:
         """Recompute the routes to a node whose path has changed."""
         if name in self._nodes:
@@ -240,7 +251,8 @@ class PodRoutes:
         node = self._nodes[name]
         subnet6 = self._ipv6.get(name) if subnet == node.subnets[0] else None
         if relay in self._nodes:
-            return _pod_route(subnet, self._nodes[relay].ip, name, relay, subnet6)
+            route = _pod_route(subnet, self._nodes[relay].ip, name, relay, subnet6)
+            return route._replace(reason=self._reasons[name]) if name in self._reasons else route
         return _pod_route(subnet, node.ip, name, "", subnet6)
 
     def next_hop(self, name: str) -> str:

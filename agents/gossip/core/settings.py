@@ -38,6 +38,13 @@ class GossipSettings:
     extensions: bool = True
     # Paths avoid a flapping link for this long after its last outage; 0 disables that.
     flap_hold_down_s: float = 22.0
+    # What a path minimizes: "hops" or "latency".
+    metric: str = "hops"
+
+    @property
+    def measures_latency(self) -> bool:
+        """True if this node measures and advertises the round trips of its links."""
+        return self.metric == "latency"
 
     def transmit_limit(self, members: int) -> int:
         """How often a message is sent."""

@@ -383,6 +383,7 @@ class GossipNode(NodeNetwork):
             self._announce(self._subnets.current)
             self._routes.update(self._member.own)
         self._routes.set_next_hops(self._member.next_hops)
+        self._routes.set_reasons(self.detour_reasons())
         self._dataplane.change_routes(self._routes.take_changes())
         self._member.notify()
         for subnet, owner in self._routes.lost:
@@ -397,6 +398,10 @@ class GossipNode(NodeNetwork):
     def detours(self) -> Mapping[str, str]:
         """The first relay to each node that is not reached directly."""
         return self._member.next_hops
+
+    def detour_reasons(self) -> Mapping[str, str]:
+        """The round trips of the detours that latency has chosen."""
+        return {name: str(path) for name, path in self._member.fastest_paths.items()}
 
     def link_problems(self) -> Mapping[str, str]:
         """What this node advertises about its links, by the name of the peer."""
@@ -457,6 +462,8 @@ class GossipNode(NodeNetwork):
         faults = reports.member_faults(self._member, graph.unreachable_from(own) if graph else ())
         faults += self._log.warnings()
         faults += reports.path_faults(self._member, graph.unlinked_from(own) if graph else ())
+        if self._network.settings.measures_latency:
+            faults += reports.metric_faults(self._member)
         if not self._member.report_fits:
             faults.append(
                 "its tags leave no room to advertise all broken links, so detours may be missing; "

@@ -177,8 +177,9 @@ class GossipWatcher:
         relays = () if via == record.name else tuple(self._member().path_to(record.name))
         # The kernel's route follows the path a moment later.
         relays = relays if relays[:1] == (via,) else ()
-        if (via, relays) != (belief.via, belief.relays):
-            belief = belief._replace(via=via, relays=relays)
+        reason = str(self._member().fastest_paths.get(record.name, "")) if relays else ""
+        if (via, relays, reason) != (belief.via, belief.relays, belief.reason):
+            belief = belief._replace(via=via, relays=relays, reason=reason)
         self._beliefs[record.name] = record, belief
         return belief
 

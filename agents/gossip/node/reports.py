@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, LinkProblem, parse_report
 from podwire.agents.gossip.core.member import GONE
+from podwire.agents.gossip.core.narration import round_trips_of
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.settings import GOSSIP
@@ -65,7 +66,7 @@ def member_sessions(
 def _session(membership: Membership, member: MemberRecord, ip: int, now: float) -> Session:
     """Return the state of a member at the address ``ip`` as a session."""
     suspected = membership.suspicion(member.name)
-    relay = membership.next_hops.get(member.name)
+    relay = None if _is_shortcut(membership, member.name) else membership.next_hops.get(member.name)
     return session(
         GOSSIP,
         "gossip",
@@ -103,7 +104,11 @@ def path_faults(membership: Membership, unlinked: Container[str] = ()) -> list[s
     The topology has no link to the ``unlinked`` nodes, so a detour is their normal path.
     """
     faults = []
-    detours = {name: hop for name, hop in membership.next_hops.items() if name not in unlinked}
+    detours = {
+        name: hop
+        for name, hop in membership.next_hops.items()
+        if name not in unlinked and not _is_shortcut(membership, name)
+    }
     for relay, names in _grouped(detours).items():
         if len(names) > MAX_NAMES:
             faults.append(f"{listed(names, MAX_NAMES)} are reachable with {relay} as first relay")
@@ -112,7 +117,7 @@ def path_faults(membership: Membership, unlinked: Container[str] = ()) -> list[s
     without_detour = {
         name: problem
         for name, problem in membership.link_problems.items()
-        if name not in membership.next_hops and name not in unlinked
+        if name not in detours and name not in unlinked
     }
     for problem, names in _grouped(without_detour).items():
         if problem is LinkProblem.NO_FORWARDING:
@@ -120,6 +125,27 @@ def path_faults(membership: Membership, unlinked: Container[str] = ()) -> list[s
         else:
             faults.append(f"no detour to {listed(names, MAX_NAMES)}: {_LINK_PROBLEMS[problem]}")
     return faults
+
+
+def metric_faults(membership: Membership) -> list[str]:
+    """Report the nodes that keep one with the metric ``latency`` from using it."""
+    names = [
+        member.name
+        for member in membership.members()
+        if membership.node_at(member.ip) == member and round_trips_of(member) is None
+    ]
+    if not names:
+        return []
+    return [
+        f"paths ignore latency without the round trips of {listed(names, MAX_NAMES)}; every node "
+        "needs 'metric: latency', a release after 0.5.0, and room in its tags"
+    ]
+
+
+def _is_shortcut(membership: Membership, name: str) -> bool:
+    """True if a node's direct link is good, and relays are just faster; that is no fault."""
+    path = membership.fastest_paths.get(name)
+    return path is not None and path.direct_ms is not None
 
 
 def _grouped(values: Mapping[str, T]) -> dict[T, list[str]]:
@@ -136,7 +162,9 @@ def _detour(membership: Membership, name: str) -> str:
 
 
 def _why_avoided(membership: Membership, name: str) -> str:
-    """Return the problem of the direct link to a node, whichever end reports it."""
+    """Return why packets avoid the direct link to a node, whichever end reports it."""
+    if _is_shortcut(membership, name):
+        return f"that is {membership.fastest_paths[name]}"
     own, peer = membership.own, membership.member(name)
     for reporter, other in ((own, peer), (peer, own)) if peer else ():
         report = parse_report(reporter.meta) or NO_PROBLEMS

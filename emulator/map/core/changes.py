@@ -9,7 +9,7 @@ from podwire.emulator.base.text.printable import printable
 from podwire.emulator.diagnosis.core.journal.change_texts import of_machine
 from podwire.emulator.diagnosis.core.model.finding import Finding, FindingKind
 from podwire.emulator.diagnosis.core.model.obstacle import listed
-from podwire.emulator.diagnosis.core.routing.detours import in_order, relays_between
+from podwire.emulator.diagnosis.core.routing.detours import in_order, relays_between, with_reason
 from podwire.emulator.diagnosis.core.views.objects import label
 from podwire.emulator.kube.changes.records import object_of
 from podwire.emulator.kube.changes.undo import described, differences_of
@@ -221,7 +221,8 @@ def _detours(name: str, before: NodeState, after: Evidence) -> Iterator[_Note]:
             yield f"reaches {listed(peers)} with {relay} as the first relay", "warning"
         else:
             relays = relays_between(after, name, peers[0]) or [relay]
-            yield f"reaches {peers[0]} through {in_order(relays)}", "warning"
+            text = f"reaches {peers[0]} through {in_order(relays)}"
+            yield with_reason(text, after, name, peers[0]), "warning"
 
 
 def _daemons(before: NodeState, after: NodeState) -> Iterator[_Note]:

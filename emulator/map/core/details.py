@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.model.obstacle import in_natural_order
-from podwire.emulator.diagnosis.core.routing.detours import relays_between
+from podwire.emulator.diagnosis.core.routing.detours import relays_between, with_reason
 from podwire.emulator.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.emulator.diagnosis.core.views import objects
 from podwire.emulator.kube.apimachinery.labels import service_selects
@@ -202,7 +202,8 @@ def _detours_table(machine: str, evidence: Evidence) -> Json:
 def _relays(source: str, target: str, evidence: Evidence) -> str:
     """Name every relay of a detour, or only the first one while the path has a loop."""
     relays = relays_between(evidence, source, target)
-    return " → ".join(relays) or evidence.nodes[source]["detours"][target]
+    text = " → ".join(relays) or evidence.nodes[source]["detours"][target]
+    return with_reason(text, evidence, source, target)
 
 
 def _namespace_tables(namespace: NamespaceState) -> list[Json]:

@@ -10,6 +10,7 @@ from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.flaps import FlapDamper
     from podwire.agents.gossip.core.links.graph import Graph
+    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
     from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 
@@ -24,10 +25,17 @@ class Advertiser:
     """``report`` is what this node advertises, and ``update_at`` is when ``update`` is due."""
 
     def __init__(
-        self, graph: Graph, links: LinkMonitor, tunnels: TunnelMonitor, flaps: FlapDamper
+        self,
+        graph: Graph,
+        policy: LinkPolicy,
+        links: LinkMonitor,
+        tunnels: TunnelMonitor,
+        flaps: FlapDamper,
     ) -> None:
         self.report = NO_PROBLEMS
-        self.update_at = math.inf
+        # The other nodes count hops until they know this node's metric.
+        self.update_at = -math.inf if policy.measures_latency else math.inf
+        self._policy = policy
         self._graph = graph
         self._links = links
         self._tunnels = tunnels
@@ -62,8 +70,20 @@ class Advertiser:
         lossy = (links.lossy_links() - down - no_tunnel) | flapping
         no_forwarding = tunnels.not_forwarding() - down - no_tunnel - lossy
         slow = frozenset(links.very_slow) - down
-        report = Report(down, lossy, no_tunnel, no_forwarding, slow, flapping)
+        report = Report(
+            down, lossy, no_tunnel, no_forwarding, slow, flapping, self._round_trips(down)
+        )
         if report == self.report:
             return False
         self.report, self._changed_at = report, now
         return True
+
+    def _round_trips(self, down: frozenset[int]) -> dict[int, int] | None:
+        """Return the measurable round trips of the working links; None with another metric."""
+        if not self._policy.measures_latency:
+            return None
+        return {
+            peer: cost.round_trip_ms
+            for peer, cost in self._links.costs().items()
+            if cost.round_trip_ms and peer not in down
+        }

@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from podwire.agents.gossip.core.links.paths import first_relays, last_hops
+from podwire.agents.gossip.core.links.paths import (
+    FastestPath,
+    first_relays,
+    last_hops,
+    round_trip_ms,
+)
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report, parse_report
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.streams import MemberState
@@ -32,6 +37,9 @@ class Graph:
         self.other_members: set[str] = set()
         self._reports: dict[int, Report] = {}
         self._impaired: set[int] = set()
+        # The nodes that do not route by latency, and those that list any round trip.
+        self.counting_hops: set[int] = set()
+        self._delayed: set[int] = set()
         # The node before each destination, as of the last ``compute_paths``.
         self._last_hops: dict[int, int] | None = None
         # The first relay to each node that is reachable, but not directly.
@@ -79,11 +87,20 @@ class Graph:
         _include(self.suspected, address, record.state is MemberState.SUSPECT)
         _include(self._impaired, address, report is not None and not report.is_empty)
         _include(self.of_earlier_release, address, report is None)
+        round_trips = self._reports[address].round_trips
+        _include(self.counting_hops, address, round_trips is None)
+        _include(self._delayed, address, bool(round_trips))
 
     def _remove(self, address: int) -> None:
         for table in (self.nodes, self.failed, self._reports):
             table.pop(address, None)
-        for group in (self.suspected, self._impaired, self.of_earlier_release):
+        for group in (
+            self.suspected,
+            self._impaired,
+            self.of_earlier_release,
+            self.counting_hops,
+            self._delayed,
+        ):
             group.discard(address)
 
     def address_of(self, name: str) -> int:
@@ -96,8 +113,13 @@ class Graph:
 
     @property
     def is_full_mesh(self) -> bool:
-        """True if no node reports a problem."""
-        return not self._impaired
+        """True if no node reports anything that could make a path differ from the direct link."""
+        return not self._impaired and not (self._delayed and self.uses_latency)
+
+    @property
+    def uses_latency(self) -> bool:
+        """True if all nodes route by latency; otherwise none does."""
+        return not self.counting_hops
 
     @property
     def has_paths(self) -> bool:
@@ -185,6 +207,20 @@ class Graph:
     def _reports_as_down(self, reporter: int, peer: int) -> bool:
         """True if a node reports its link to ``peer`` as down, or cannot contradict that."""
         return not self.takes_part(reporter) or peer in self._reports[reporter].down
+
+    def fastest_paths(self) -> dict[int, FastestPath]:
+        """Return the paths with relays that latency has chosen; call it after ``compute_paths``."""
+        if self._last_hops is None or not self.uses_latency:
+            return {}
+        total_ms = {self.own: 0}
+        paths = {}
+        for node, previous in self._last_hops.items():
+            total_ms[node] = total_ms[previous] + round_trip_ms(self._reports, previous, node)
+            if previous != self.own:
+                is_clean = self.is_clean(self.own, node)
+                direct_ms = round_trip_ms(self._reports, self.own, node) if is_clean else None
+                paths[node] = FastestPath(total_ms[node], direct_ms)
+        return paths
 
     def behind_slow_links(self) -> set[int]:
         """Return the nodes that have a path, but none without a link that is reported as slow."""

@@ -89,7 +89,11 @@ class LinkPolicy:
     def of(cls, settings: GossipSettings) -> LinkPolicy:
         """Return the policy that follows from the protocol's timers."""
         timeout_s = max(MIN_TIMEOUT_S, TIMEOUT_FACTOR * settings.probe_timeout_s)
-        return cls(timeout_s, hold_down_s=settings.flap_hold_down_s)
+        return cls(
+            timeout_s,
+            hold_down_s=settings.flap_hold_down_s,
+            measures_latency=settings.measures_latency,
+        )
 
     @property
     def retry_s(self) -> float:

@@ -1,9 +1,14 @@
-"""A node's link report: the serf tag ``links``, which lists the links that do not work.
+"""A node's link report: the serf tag ``links``, which lists its exceptional links.
 
 The value is ``ok``, or a word for each kind of problem, such as ``down:127.5.1.3/d``.  A word lists
 blocks of member addresses, separated by commas.  A block is its first address and a hexadecimal
 bitmap whose lowest bit is that address, so the example names 127.5.1.3, .5 and .6.  Consecutive
 addresses cost a quarter of a byte each, and 300 nodes need 90 of the 512 bytes of a Meta.
+
+With the metric ``latency``, a last word has the measurable round trips, in milliseconds and in the
+order of its addresses: ``rtt-40-7:127.5.1.3/5`` gives 40 ms for 127.5.1.3, and 7 ms for .5.  With
+none to list, ``rtt:0.0.0.0/0`` still shows the metric.  The numbers precede the colon because
+releases 0.4.0 and 0.5.0 skip a word of an unknown kind, but reject a report with any other syntax.
 
 A node without the tag is of an earlier release, and does not take part in link-state routing.
 """
@@ -21,10 +26,14 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
 # A longer run of zeros in a bitmap costs more than the address of a new block.
 MAX_GAP: Final = 64
+# Longer round trips count as this one, which bounds their digits and the cost of a path.
+MAX_ROUND_TRIP_MS: Final = 9999
+_ROUND_TRIPS: Final = "rtt"
+_EMPTY_BLOCK: Final = "0.0.0.0/0"
 
 
 class LinkProblem(enum.StrEnum):
@@ -47,6 +56,7 @@ class Report(NamedTuple):
 
     ``slow`` links stay in use, and only extend the time to refute a suspicion.  ``flapping`` links
     are also listed as ``lossy``, so nodes that do not know the word compute the same paths.
+    ``round_trips`` has milliseconds by address, and is None if the node does not route by latency.
     """
 
     down: frozenset[int] = frozenset()
@@ -55,11 +65,16 @@ class Report(NamedTuple):
     no_forwarding: frozenset[int] = frozenset()
     slow: frozenset[int] = frozenset()
     flapping: frozenset[int] = frozenset()
+    round_trips: Mapping[int, int] | None = None
+
+    def groups(self) -> dict[str, frozenset[int]]:
+        """Return the sets of addresses, by the names of their fields."""
+        return dict(zip(self._fields[:-1], self[:-1], strict=True))
 
     @property
     def is_empty(self) -> bool:
         """True if all links work."""
-        return not any(self)
+        return not any(self[:-1])
 
     def problems(self) -> dict[int, LinkProblem]:
         """Return the problem of each listed address."""
@@ -76,8 +91,8 @@ class Report(NamedTuple):
 
 
 NO_PROBLEMS: Final = Report()
-# The word for each field of a report.
-_WORDS: Final = tuple(name.replace("_", "-") for name in Report._fields)
+# The word for each set of addresses in a report.
+_WORDS: Final = tuple(name.replace("_", "-") for name in NO_PROBLEMS.groups())
 
 
 @functools.lru_cache(MAX_PARSED)
@@ -92,32 +107,58 @@ def parse_report(meta: bytes) -> Report | None:
         return None
 
 
-def with_report(meta: bytes, report: Report) -> bytes:
+def with_report(meta: bytes, report: Report, own: int = 0) -> bytes:
     """Return ``meta`` with as much of the report as fits; the other tags have precedence.
 
-    The other end of a link that is left out can still report it.
+    ``own`` is the address of the reporting node.
     """
     tags = parse_tags(meta)
     tags.pop(LINKS, None)
-    entries = [
-        (word, each) for word, group in zip(_WORDS, report, strict=True) for each in sorted(group)
-    ]
-    while True:
-        extended = emit_tags({**tags, LINKS: _format_words(entries) or ALL_LINKS_OK})
+    for words in _ever_shorter_forms(report, own):
+        extended = emit_tags({**tags, LINKS: " ".join(words) or ALL_LINKS_OK})
         if len(extended) <= MAX_META:
             return extended
-        if not entries:
-            return emit_tags(tags)
+    return emit_tags(tags)
+
+
+def _ever_shorter_forms(report: Report, own: int) -> Iterator[list[str]]:
+    """Yield the words of a report, and then those that remain as less and less fits.
+
+    The other end of a link that is left out can still report it.  A round trip that neither end
+    lists would make a slow link attract traffic, so a node lists at least its half of them, or
+    else withdraws from routing by latency.
+    """
+    groups = zip(_WORDS, report.groups().values(), strict=True)
+    entries = [(word, address) for word, group in groups for address in sorted(group)]
+    problems = _format_problems(entries)
+    if report.round_trips is not None:
+        yield [*problems, _format_round_trips(report.round_trips)]
+        half = {peer: ms for peer, ms in report.round_trips.items() if _must_list(own, peer)}
+        yield [*problems, _format_round_trips(half)]
+    yield problems
+    while entries:
         del entries[-1 - len(entries) // 16 :]
+        yield _format_problems(entries)
 
 
-def _format_words(entries: Sequence[tuple[str, int]]) -> str:
+def _must_list(own: int, peer: int) -> bool:
+    """True for exactly one end of each link, and for about half of the links of each node."""
+    return (own < peer) == ((own + peer) % 2 == 0)
+
+
+def _format_problems(entries: Sequence[tuple[str, int]]) -> list[str]:
     words = []
     for kind in _WORDS:
         addresses = [address for word, address in entries if word == kind]
         if addresses:
             words.append(f"{kind}:{','.join(_format_blocks(addresses))}")
-    return " ".join(words)
+    return words
+
+
+def _format_round_trips(round_trips: Mapping[int, int]) -> str:
+    numbers = "".join(f"-{min(ms, MAX_ROUND_TRIP_MS)}" for _, ms in sorted(round_trips.items()))
+    blocks = ",".join(_format_blocks(round_trips)) if round_trips else _EMPTY_BLOCK
+    return f"{_ROUND_TRIPS}{numbers}:{blocks}"
 
 
 def _format_blocks(addresses: Collection[int]) -> Iterator[str]:
@@ -135,12 +176,20 @@ def _format_blocks(addresses: Collection[int]) -> Iterator[str]:
 def _parse_words(text: str) -> Report:
     """Read the words of a report, and skip problems that a later release may add."""
     found: dict[str, frozenset[int]] = {}
+    round_trips = None
     for word in text.split(" "):
         kind, blocks = word.split(":")
-        found[kind] = frozenset(
-            address for block in blocks.split(",") for address in _parse_block(block)
-        )
-    return Report(*(found.get(kind, frozenset()) for kind in _WORDS))
+        addresses = [address for block in blocks.split(",") for address in _parse_block(block)]
+        name, *numbers = kind.split("-")
+        if name == _ROUND_TRIPS:
+            times = (min(int(number), MAX_ROUND_TRIP_MS) for number in numbers)
+            round_trips = dict(zip(addresses, times, strict=True))
+        else:
+            found[kind] = frozenset(addresses)
+    down, lossy, no_tunnel, no_forwarding, slow, flapping = (
+        found.get(kind, frozenset()) for kind in _WORDS
+    )
+    return Report(down, lossy, no_tunnel, no_forwarding, slow, flapping, round_trips)
 
 
 def _parse_block(block: str) -> Iterator[int]:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.links.link import Route
+    from podwire.agents.gossip.core.links.paths import FastestPath
     from podwire.agents.gossip.core.links.report import LinkProblem
     from podwire.agents.gossip.core.members import MemberChange, MemberTable
     from podwire.agents.gossip.core.outbox import Outbox
@@ -53,7 +54,8 @@ PATIENCE_EACH_STALL_S: Final = 3.0
 class Router:
     """The link-state routing of one node.
 
-    ``next_hops`` has the name of the first relay to each node that is not reached directly.
+    ``next_hops`` has the name of the first relay to each node that is not reached directly, and
+    ``fastest_paths`` has the round trips of those paths if latency has chosen them.
     """
 
     def __init__(
@@ -69,6 +71,7 @@ class Router:
         rng: random.Random,
     ) -> None:
         self.next_hops: dict[str, str] = {}
+        self.fastest_paths: dict[str, FastestPath] = {}
         # True if this node's last update is flooded, and so needs no announcement to other nodes.
         self.floods_own_record = False
         self._table = table
@@ -100,7 +103,7 @@ class Router:
         self._digests = Digests(graph, policy, rng)
         self._merges = Merges(graph, self._links, policy)
         self._flaps = FlapDamper(graph, pinger, policy, self._links)
-        self._advertiser = Advertiser(graph, self._links, self._tunnels, self._flaps)
+        self._advertiser = Advertiser(graph, policy, self._links, self._tunnels, self._flaps)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
@@ -136,12 +139,15 @@ class Router:
 
     @property
     def report_fits(self) -> bool:
-        """False if the other tags leave too little room for this node's report."""
-        return parse_report(self._table.own.meta) == self._advertiser.report
+        """False if the other tags leave too little room for this node's problems."""
+        advertised = parse_report(self._table.own.meta)
+        return advertised is not None and advertised.groups() == self._advertiser.report.groups()
 
     def with_own_report(self, meta: bytes) -> bytes:
         """Return a node's Meta with this node's current report."""
-        return with_report(meta, self._advertiser.report) if NodeTags.are_in(meta) else meta
+        if not NodeTags.are_in(meta):
+            return meta
+        return with_report(meta, self._advertiser.report, self._graph.own)
 
     # -- the link monitor's reports ----------------------------------------------------------------
 
@@ -446,7 +452,9 @@ class Router:
             self._watch_at = min(self._watch_at, now + 2 * self._interval_s)
         relays = graph.last_resort_hops | graph.next_hops | self._single_relays.next_hops(now)
         next_hops = {graph.nodes[node].name: graph.nodes[hop].name for node, hop in relays.items()}
+        fastest = {graph.nodes[node].name: path for node, path in graph.fastest_paths().items()}
         for name in sorted(next_hops.keys() | self.next_hops.keys()):
-            if next_hops.get(name) != self.next_hops.get(name):
-                self._events.append(PathChanged(name, next_hops.get(name, "")))
-        self.next_hops = next_hops
+            relay, path = next_hops.get(name, ""), fastest.get(name)
+            if (relay, path) != (self.next_hops.get(name), self.fastest_paths.get(name)):
+                self._events.append(PathChanged(name, relay, str(path or "")))
+        self.next_hops, self.fastest_paths = next_hops, fastest

@@ -55,6 +55,8 @@ def log_line(event: Event, address_of: Callable[[MemberRecord], int]) -> tuple[s
             return "INFO", f"serf: the keyring now has {len(keys)} keys"
         case Refuted(accuser):
             return "WARN", f"memberlist: Refuting a suspect message (from: {accuser})"
+        case PathChanged(name, helper, reason) if reason:
+            return "INFO", f"memberlist: Reaching {name} through {helper}: {reason}"
         case PathChanged(name, helper) if helper:
             was = f"Was able to reach {name} through {helper} but not directly"
             return "WARN", f"memberlist: {was}, network may be misconfigured"

@@ -48,6 +48,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "daemons": {unit.name: unit.state for unit in services.units.values()},
         "proxy": daemon_state.proxy_state(services, brief=brief),
         "detours": {} if services.pods is None else {**services.pods.detours()},
+        "detour_reasons": {} if services.pods is None else {**services.pods.detour_reasons()},
         "link_problems": health.link_problems(services),
         "daemon_faults": health.daemon_faults(services),
         "links": health.impaired_links(services.uplink.links),

@@ -37,6 +37,13 @@ def relays_between(evidence: Evidence, source: str, target: str) -> list[str]:
     return list(relays)
 
 
+def with_reason(text: str, evidence: Evidence, source: str, target: str) -> str:
+    """Append to the description of a detour why its source has chosen it, if it says so."""
+    node = evidence.nodes.get(source)
+    reason = None if node is None else node.get("detour_reasons", {}).get(target)
+    return f"{text}: {reason}" if reason else text
+
+
 def in_order(relays: Sequence[str]) -> str:
     """Return "a, b and c", or the ends of a longer path with its length."""
     if len(relays) <= MAX_RELAYS_NAMED:

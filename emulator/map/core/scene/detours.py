@@ -12,7 +12,7 @@ from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.model.obstacle import in_natural_order
-from podwire.emulator.diagnosis.core.routing.detours import in_order, relays_between
+from podwire.emulator.diagnosis.core.routing.detours import in_order, relays_between, with_reason
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.geometry import rounded
 from podwire.emulator.map.core.scene.shapes import arrowhead, path, rect
@@ -66,7 +66,7 @@ def lay_detours(evidence: Evidence, layout: Layout, selected: str) -> list[Detou
     laid_hops: set[frozenset[str]] = set()
     detours = []
     for names in _longest(paths):
-        if detour := _lay(names, layout, laid_hops):
+        if detour := _lay(names, evidence, layout, laid_hops):
             detours.append(detour)
     return detours
 
@@ -126,7 +126,9 @@ def _longest(paths: Iterable[Path]) -> list[Path]:
     return chosen
 
 
-def _lay(names: Path, layout: Layout, laid_hops: set[frozenset[str]]) -> Detour | None:
+def _lay(
+    names: Path, evidence: Evidence, layout: Layout, laid_hops: set[frozenset[str]]
+) -> Detour | None:
     """Lay the hops of a path that are not in ``laid_hops`` yet, and add them to it."""
     # The card of a group can stand for several consecutive machines.
     cards = [card for card, _repeats in groupby(map(layout.card, names))]
@@ -150,7 +152,8 @@ def _lay(names: Path, layout: Layout, laid_hops: set[frozenset[str]]) -> Detour 
         if end in (source, target):
             shapes.append(arrowhead(before=corners[-2], tip=corners[-1]))
     through = " → ".join(names[1:-1])
-    title = element("title", f"{names[0]} and {names[-1]} communicate through {through}")
+    text = f"{names[0]} and {names[-1]} communicate through {through}"
+    title = element("title", with_reason(text, evidence, names[0], names[-1]))
     lines = element("g", title, *shapes, class_="detour")
     return Detour(lines, names, _label_spots(relay_boxes))
 

@@ -166,6 +166,6 @@ def test_each_node_is_watched_by_the_nearest_earlier_one_that_has_a_link_to_it()
 def test_any_number_of_lesser_problems_is_better_than_one_greater(reports, avoided, relays) -> None:
     # The two paths from 1 to 5 lead through 2, and through 3 and 4.
     graph = graph_of(5, node(1, down=[4, 5]), node(5, down=[3]), *reports)
-    graph.update("n2", node(2, **{**graph.report(2)._asdict(), "down": [3, 4]}))
+    graph.update("n2", node(2, **{**graph.report(2).groups(), "down": [3, 4]}))
     graph.compute_paths(avoided)
     assert graph.relays_to(5) == relays

@@ -452,7 +452,7 @@ def test_a_survey_ends_after_eight_clean_links_but_covers_all_after_a_lossy_one(
 
 
 def advertiser_of(near: Neighborhood) -> Advertiser:
-    return Advertiser(near.graph, near.links, near.tunnels, near.flaps)
+    return Advertiser(near.graph, near.policy, near.links, near.tunnels, near.flaps)
 
 
 def test_changes_are_collected_for_50_ms_and_updates_keep_a_pause() -> None:
