@@ -155,6 +155,10 @@ class Network:
     def check_graph(self, graph: Graph) -> None:
         """Raise UsageError if the nodes cannot start with only the links of ``topology``."""
 
+    def reads_link_costs(self) -> bool:
+        """Return whether routes follow the ``cost`` of links; if not, a cost draws a warning."""
+        return False
+
     def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
         """Return the settings for a cluster with racks; raises UsageError if they cannot work.
 

@@ -49,6 +49,10 @@ class RoutedNetwork(Network):
         """Require one subnet for each node."""
         require_subnets(self.pod_cidr, self.subnet_len, nodes, what="subnets", field="subnetLen")
 
+    def reads_link_costs(self) -> bool:
+        """Judge by the file's text, because the warning precedes the protocol's start."""
+        return b"link_cost" in self.source.content
+
     def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
         """Reject racks, whose routers would do the routing."""
         raise UsageError(f"racks: {self.name} routes between nodes; use a topology instead")

@@ -54,6 +54,10 @@ class RoutingProtocol:
         """
         return self._routed.neighbors()
 
+    def link_cost(self, neighbor: str) -> int:
+        """Return the ``cost`` that the topology gives the link to a neighbor; 1 by default."""
+        return self._routed.link_cost(neighbor)
+
     @property
     def now(self) -> float:
         """The Unix time in seconds; it is virtual in virtual time."""

@@ -21,6 +21,7 @@ class Source:
     def __init__(self, path: str, content: bytes) -> None:
         """Raise SyntaxError."""
         self.path = path
+        self.content = content
         self._code = compile(content, path, "exec", dont_inherit=True)
 
     def execute(self) -> type[Any]:

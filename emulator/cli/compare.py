@@ -157,7 +157,8 @@ def _add_topology_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--latency",
         metavar="TIME,…",
-        help="one-way latencies to add to every link of a topology, such as 0,50ms (default: 0)",
+        help="one-way latencies to add to every link of a topology, such as 0,50ms; "
+        "'distance' derives them from the coordinates in a topology file (default: 0)",
     )
     parser.add_argument(
         "--settle",
@@ -303,12 +304,15 @@ def _compare_topologies(args: argparse.Namespace) -> int:
     from podwire.emulator.compare.results_file import ResultsFile
     from podwire.emulator.compare.topology.core.results import summarize
     from podwire.emulator.compare.topology.csv_file import FORMAT
+    from podwire.emulator.compare.topology.plan import cost_warnings
     from podwire.emulator.compare.topology.reproduction import advice_lines
     from podwire.emulator.compare.topology.runs import run_all
     from podwire.emulator.compare.topology.text import LEGEND, table_lines, to_json
 
     file = ResultsFile(args.csv, FORMAT, args.networks)
     jobs = _topology_jobs(args)
+    for warning in cost_warnings(jobs):
+        print(f"podwire: warning: {warning}", file=sys.stderr)
     _check_has_work(args, jobs, has_earlier=bool(file.content))
     collection = Collection(jobs, file, resume=args.resume)
     collection.run(run_all)

@@ -76,6 +76,8 @@ class MeasuredCluster:
     poll_s: ClassVar[float] = 0.02
     # More would take too much CPU time from the nodes.
     max_echoes_per_s: ClassVar[float] = 200
+    # Of a link without impairments.  Processes have no fixed one.
+    base_latency_s: ClassVar[float] = 0.0
 
     def __init__(self, variant: Variant, layout: Layout, seed: int) -> None:
         self.name = f"compare-{os.getpid()}"
@@ -250,16 +252,17 @@ class MeasuredCluster:
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
         """Return whether a ping is answered in time; without an address, the node sends it."""
         async with self._requests:
-            return await self.echo(source, ip, timeout_s)
+            return await self.echo(source, ip, timeout_s) is not None
 
-    async def echo(self, source: Pod, ip: str, timeout_s: float) -> bool:
-        """Like ``ping``, but never wait for other requests: the caller limits the rate."""
+    async def echo(self, source: Pod, ip: str, timeout_s: float) -> float | None:
+        """Return a ping's round trip in seconds, or None; the caller limits the rate."""
         sender = source.ip or self.machines.machine(source.node)["ip"]
         try:
             async with self._client(source.node, timeout_s) as client:
-                return (await client.probe(await client.probe_plan(sender, ip, 0), timeout_s))["ok"]
+                outcome = await client.probe(await client.probe_plan(sender, ip, 0), timeout_s)
         except (PodwireError, OSError):
-            return False  # the node or its pod is down
+            return None  # the node or its pod is down
+        return outcome["round_trip_s"] if outcome["ok"] else None
 
     async def addresses(self, node: str) -> Sequence[str]:
         """Return the addresses that other nodes can use as a gateway."""

@@ -10,6 +10,7 @@ from podwire.emulator.compare.cluster import Layout, MeasuredCluster, Pod
 from podwire.emulator.compare.crashes import failing_on_crash
 from podwire.emulator.compare.scenario import run_scenario
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.testing.run import run
@@ -82,6 +83,7 @@ class _InspectedCluster(MeasuredCluster):
     time = "virtual"
     poll_s = 0.001
     max_echoes_per_s = math.inf
+    base_latency_s = LinkQuality().latency_s
 
     def _clock(self) -> Clock:
         return _world().clock
@@ -108,15 +110,15 @@ class _InspectedCluster(MeasuredCluster):
         return route is not None and route.type is RouteType.BLACKHOLE
 
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
-        return await self.echo(source, ip, timeout_s)
+        return await self.echo(source, ip, timeout_s) is not None
 
-    async def echo(self, source: Pod, ip: str, timeout_s: float) -> bool:
+    async def echo(self, source: Pod, ip: str, timeout_s: float) -> float | None:
         sender = self._sandbox(source) if source.ip else self._node(source.node).uplink
         try:
             response = None if sender is None else await sender.network.ping(ip, timeout=timeout_s)
         except OSError:
-            return False
-        return response is not None and response.ok
+            return None
+        return response.rtt_s if response is not None and response.ok else None
 
     async def gateway(self, node: str, ip: str) -> str | None:
         route = self._node(node).kernel.root.route_output(parse_ip(ip))

@@ -154,6 +154,9 @@ class ClusterLifecycle:
     def _on_started(self) -> None:
         if self._machines.has_dns is not None:
             self.has_dns = self._machines.has_dns
+        if isinstance(self._machines, Processes):
+            for text in self._machines.initial_status.get("warnings", ()):
+                show_warning(text, RuntimeWarning)
         self._warn_about_version()
 
     def _warn_about_version(self) -> None:

@@ -56,6 +56,7 @@ class Daemon(asyncio.DatagramProtocol):
         self.env = env
         self.name = router.name
         self.set_routes = router.set_routes
+        self.link_cost = router.link_cost
         self._router = router
         self._viewers = viewers
         self._loop = asyncio.get_running_loop()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.routed.core.directory import Directory
 from podwire.agents.routed.node.dataplane import Dataplane
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.graphs.graph import DEFAULT_COST
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -60,6 +61,13 @@ class Router:
         if name not in self.neighbors:
             known = ", ".join(self.neighbors) or "none"
             raise UsageError(f"{where}: {name!r} is not a neighbor of {self.name} ({known})")
+
+    def link_cost(self, neighbor: str) -> int:
+        """See ``RoutingProtocol.link_cost``; raise UsageError."""
+        self.check_neighbor(neighbor, "link_cost")
+        if (graph := self._config.topology.graph) is None:
+            return DEFAULT_COST
+        return graph.cost(graph.numbers[self.name], graph.numbers[neighbor])
 
     def set_routes(self, next_hops: object) -> None:
         """See ``RoutingProtocol.set_routes``; raise UsageError."""

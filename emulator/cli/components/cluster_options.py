@@ -19,7 +19,7 @@ from podwire.emulator.cli.lifecycle.up import (
     topology_of,
 )
 from podwire.emulator.cluster.spec.cluster_file import stated_text
-from podwire.emulator.cluster.spec.conflicts import pool_overlap
+from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.spec.request import Request
@@ -98,8 +98,8 @@ def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterP
     with name_file_in_errors(settings.file):
         spec = request.spec()
     _reject_real_control_plane(spec.name)
-    if overlap := pool_overlap(spec):
-        print(f"podwire: warning: {overlap}", file=sys.stderr, flush=True)
+    for warning in spec_warnings(spec):
+        print(f"podwire: warning: {warning}", file=sys.stderr, flush=True)
     plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
     if settings.server is not None:
         host, port = _server(settings.server, plan.api_port)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.ip_families import NodeSegment
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.graphs.graph import Graph
     from podwire.emulator.net.topology import Address
 
 # The API server's allocator counts addresses in 64 bits.
@@ -56,7 +57,22 @@ def check_conflicts(spec: ClusterSpec) -> None:
     spec.network.check_capacity(len(spec.nodes))
 
 
-def pool_overlap(spec: ClusterSpec) -> str:
+def spec_warnings(spec: ClusterSpec) -> list[str]:
+    """Describe the settings that are accepted, but may not do what the user expects."""
+    return [*filter(None, (_pool_overlap(spec), ignored_costs(spec.network, spec.graph)))]
+
+
+def ignored_costs(network: Network, graph: Graph | None) -> str:
+    """Return a warning if links have costs that the network does not read, or ""."""
+    if graph is None or not graph.costs or network.reads_link_costs():
+        return ""
+    return (
+        f"topology: {network.name} ignores the costs of links; they are for a routing protocol "
+        "that calls self.link_cost"
+    )
+
+
+def _pool_overlap(spec: ClusterSpec) -> str:
     """Describe a ``loadBalancerPool`` that overlaps the range of pods or Services; "" if none does.
 
     It is only a warning, because earlier releases accepted such a pool.

@@ -35,7 +35,10 @@ DESCRIPTIONS: Final = {
     "topology.text": "The lines of a topology file in Podwire's format.",
     "topology.seed": "Selects a random graph: the one that `podwire compare` has for this seed.",
     "topology.loss": "The percentage of packets that every link loses in each direction.",
-    "topology.latency": "The latency of every link, each way, such as `20ms`; at most `2s`.",
+    "topology.latency": (
+        "The latency of every link, each way, such as `20ms`; at most `2s`. `distance` derives "
+        "each link's latency from the coordinates in a GML or GraphML file."
+    ),
     "racks": (
         "The number of racks, or a list with a name or a mapping for each. Each rack has a "
         "router, and nodes are assigned to racks in turn."

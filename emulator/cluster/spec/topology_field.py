@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 # The fields of which exactly one gives the graph.
 _SOURCES: Final = ("shape", "file", "text")
+# As a latency: each link has its own, from the coordinates in the file.
+BY_DISTANCE: Final = "distance"
 
 
 def as_fields(value: object) -> dict[str, Any]:
@@ -62,18 +64,20 @@ def with_file_read(in_file: object, option: object, folder: str) -> dict[str, An
         path = Fields(fields, "topology").text("file", "")
         if "file" not in as_fields(option):
             path = os.path.join(folder, path)
-        fields["text"] = format_topology(read_graph_file(path))
+        if by_distance := fields.get("latency") == BY_DISTANCE:
+            fields["latency"] = "0s"  # the text has the latencies
+        fields["text"] = format_topology(read_graph_file(path, by_distance=by_distance))
         del fields["file"]
     return fields or None
 
 
-def read_graph_file(path: str) -> Graph:
+def read_graph_file(path: str, *, by_distance: bool = False) -> Graph:
     """Read a topology file in any of its formats; raises UsageError."""
     from podwire.emulator.base.files.textfile import read_text_file
     from podwire.emulator.base.text.printable import printable
     from podwire.emulator.net.graphs.exchange_formats import parse_graph
 
-    return parse_graph(read_text_file(path), printable(path))
+    return parse_graph(read_text_file(path), printable(path), by_distance=by_distance)
 
 
 def _overridden(in_file: object, option: object) -> dict[str, Any]:
@@ -131,6 +135,8 @@ def _read_graph(fields: Fields, count: int) -> Graph:
         raise UsageError("topology.file: no file can be read here; use topology.text")
     if not (shape or text):
         raise UsageError("topology: expected a shape such as ring, a file or a text")
+    if latency == BY_DISTANCE:
+        raise UsageError(f"topology.latency: {BY_DISTANCE} needs a GML or GraphML file")
     if "seed" in fields and not shape.startswith(RANDOM):
         raise UsageError(f"topology.seed: only the shape {RANDOM}:DENSITY has a seed; remove it")
     written = parse_topology(text, "topology.text") if text else None

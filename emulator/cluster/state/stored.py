@@ -10,7 +10,7 @@ from podwire.agents.networks import from_argument, is_file, is_known
 from podwire.emulator.base.commands import Command, needs_name, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import flush_to_disk, replace_file
-from podwire.emulator.cluster.spec.conflicts import pool_overlap
+from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
@@ -149,8 +149,7 @@ def open_directory(
     if before_changes is not None and before_changes.nodes == wanted.nodes:
         stored = before_changes
     start, found = choose_start(stored, wanted, fresh=fresh)
-    overlap = pool_overlap(wanted)
-    warning = f"\nWarning: {overlap}." if overlap else ""
+    warning = "".join(f"\nWarning: {text}." for text in spec_warnings(wanted))
     if start is Start.RESUMED:
         _reject_other_control_plane(path, wanted)
         directory.reopen(wanted.components())

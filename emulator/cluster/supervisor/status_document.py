@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Any, cast
 
+from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -93,6 +94,8 @@ def status_document(
         **entries,
         **topology_fields(topology),
     }
+    if warnings := spec_warnings(plan.spec):
+        document["warnings"] = warnings
     return cast("ClusterStatus", document)
 
 

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 _PARAMETERS: Final = Condition._fields[: Condition._fields.index("fields")]
 # A column for each field of ``network`` follows these.
 COLUMNS: Final = (*_PARAMETERS, "seed", "links", *METRICS)
+# The files of Podwire 0.5.0 and earlier lack these.
+_LATER_COLUMNS: Final = ("round_trip_ms", "latency_stretch")
 # Further columns, only in a file that has runs with a schedule.
 SCHEDULE_COLUMNS: Final = ("schedule", "timeline")
 _TEXT_COLUMNS: Final = {"topology", "measured_with", "network"}
@@ -72,7 +74,8 @@ def from_csv(text: str) -> list[Result]:
     """Read what ``to_csv`` wrote; raises UsageError."""
     sheet = Sheet(text)
     fields = [*filter(_is_field, sheet.columns)]
-    if problem := sheet.mismatch(COLUMNS, [*fields, *SCHEDULE_COLUMNS, METHOD_COLUMN]):
+    required = [name for name in COLUMNS if name not in _LATER_COLUMNS]
+    if problem := sheet.mismatch(required, [*COLUMNS, *fields, *SCHEDULE_COLUMNS, METHOD_COLUMN]):
         raise UsageError(
             f"not a CSV file of podwire compare --topology: {problem}; use another file for these "
             "results"
@@ -115,7 +118,7 @@ def _result(row: Mapping[str, str], field_columns: Sequence[str]) -> Result:
         fields=tuple(sorted(fields)),
         schedule=text("schedule"),
     )
-    values = {"recovery_s": math.inf} | {name: number(name) for name in METRICS if row[name]}
+    values = {"recovery_s": math.inf} | {name: number(name) for name in METRICS if row.get(name)}
     timeline = tuple(sorted(map(_sample, text("timeline").split())))
     method = int(row.get(METHOD_COLUMN) or UNRECORDED)
     return Result(condition, int(row["seed"]), int(row["links"]), values, timeline, method)

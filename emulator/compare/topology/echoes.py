@@ -81,9 +81,9 @@ class Echoes:
         length_s = self.outages[-1].period.end_s
         for position, flow in enumerate(flows):
             await self.sleep_until(length_s * (position + 0.5) / len(flows))
-            outages = self.at(self.elapsed_s())
+            outages = self.at(now_s := self.elapsed_s())
             if outages.period.connects(flow):
-                self.regular.append(self._send(outages, flow))
+                self.regular.append(self._send(outages, flow, now_s))
         await self.sleep_until(length_s)
 
     async def _send_rounds(self) -> None:
@@ -94,17 +94,18 @@ class Echoes:
                 await self.sleep_until(at_s)
                 flows = outages.in_doubt(at_s)
                 for flow in flows:
-                    self._send(outages, flow)
+                    self._send(outages, flow, self.elapsed_s())
                 busy_s = len(flows) / self._cluster.max_echoes_per_s
                 at_s += max(ROUND_S, ROUND_SHARE * (at_s - period.start_s), busy_s)
 
-    def _send(self, outages: Outages, flow: Pair) -> Echo:
-        echo = outages.send(flow, self.elapsed_s())
+    def _send(self, outages: Outages, flow: Pair, now_s: float) -> Echo:
+        echo = outages.send(flow, now_s)
         source, destination = (self._pods[node] for node in flow)
 
         async def exchange() -> None:
-            is_delivered = await self._cluster.echo(source, destination.ip, self._timeout_s)
-            outages.finish(echo, self.elapsed_s(), is_delivered=is_delivered)
+            round_trip_s = await self._cluster.echo(source, destination.ip, self._timeout_s)
+            echo.round_trip_s = round_trip_s or 0.0
+            outages.finish(echo, self.elapsed_s(), is_delivered=round_trip_s is not None)
 
         self._group.create_task(exchange(), name="echo")
         return echo

@@ -23,6 +23,7 @@ from podwire.emulator.base.single_error import single_error
 from podwire.emulator.compare.topology.core.outages import both_ways, longest_recovery_s
 from podwire.emulator.compare.topology.core.periods import periods_of
 from podwire.emulator.compare.topology.core.results import Sample
+from podwire.emulator.compare.topology.core.round_trips import round_trip_metrics
 from podwire.emulator.compare.topology.echoes import ROUND_S, Echoes, echo_timeout_s
 from podwire.emulator.compare.topology.paths import Paths, gateway_owners
 from podwire.emulator.net.faults import Impairment
@@ -180,7 +181,7 @@ class Experiment:
                 self.timeline.append(sample)
 
     async def _conclude(self, echoes: Echoes, report: Callable[[str], None]) -> dict[str, float]:
-        values = {}
+        values = round_trip_metrics(echoes.regular, self.periods, self._cluster.base_latency_s)
         if results := [bool(echo.is_delivered) for echo in echoes.regular]:
             values["delivered_percent"] = 100 * sum(results) / len(results)
         if stretches := await self._stretches(echoes.outages[-1].delivering()):

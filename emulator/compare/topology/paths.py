@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.compare.topology.core.best_paths import BestPaths
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -41,11 +44,17 @@ class Paths:
         self._detours: dict[str, Mapping[str, str]] = {}
 
     async def stretch(self, source: int, destination: int) -> float | None:
-        """Return the hops of a path divided by those of a shortest one; None if it ends early."""
+        """Return the cost of a path divided by that of a cheapest one; None if it ends early."""
         path = await self._follow(source, destination)
         if path[-1] != destination:
             return None
-        return (len(path) - 1) / self._period.graph.distances[source][destination]
+        cost = sum(self._period.graph.cost(*link) for link in itertools.pairwise(path))
+        return cost / self._cheapest.length(source, destination)
+
+    @cached_property
+    def _cheapest(self) -> BestPaths:
+        graph = self._period.graph
+        return BestPaths({link: graph.cost(*link) for link in graph.links})
 
     async def loops(self, source: int, destination: int) -> bool:
         """Return whether a path returns to one of its nodes."""

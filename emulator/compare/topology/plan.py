@@ -11,11 +11,13 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.cluster.spec.topology_field import read_graph_file
+from podwire.emulator.cluster.spec.conflicts import ignored_costs
+from podwire.emulator.cluster.spec.topology_field import BY_DISTANCE, read_graph_file
 from podwire.emulator.compare.options import check_run_count
 from podwire.emulator.compare.topology.core.results import Condition
 from podwire.emulator.compare.topology.runs import Job
 from podwire.emulator.compare.topology.schedule import Schedule, read_schedule
+from podwire.emulator.compare.variants import find
 from podwire.emulator.net.graphs.file_format import parse_latency
 from podwire.emulator.net.graphs.graph import MAX_NODES
 from podwire.emulator.net.graphs.shapes import RANDOM, build
@@ -42,6 +44,16 @@ class Topology(NamedTuple):
     def graph(self, seed: int) -> Graph:
         """Return the graph for a seed, which is the same for all networks; raises UsageError."""
         return self.fixed or build(self.name, self.nodes, seeded_rng(seed, "topology"))
+
+    def with_distances(self) -> Topology:
+        """Return the topology with the latencies of its file's coordinates; raises UsageError."""
+        if not self.path:
+            raise UsageError(
+                f"--latency {BY_DISTANCE}: the shape {self.name} has no coordinates; use only "
+                "--topology-file, with GML or GraphML"
+            )
+        graph = read_graph_file(self.path, by_distance=True)
+        return self._replace(name=f"{self.name}+{BY_DISTANCE}", fixed=graph)
 
 
 def named_topologies(names: str, sizes: Sequence[int]) -> list[Topology]:
@@ -78,10 +90,14 @@ def file_topologies(paths: Sequence[str]) -> list[Topology]:
     return list(found.values())
 
 
-def parse_latencies(text: str) -> list[float]:
-    """Parse ``--latency`` into milliseconds; raises UsageError."""
+def parse_latencies(text: str) -> list[float | None]:
+    """Parse ``--latency`` into milliseconds, with None for "distance"; raises UsageError."""
+
+    def parse(word: str) -> float | None:
+        return None if word == BY_DISTANCE else round(1000 * parse_latency(word), 6)
+
     try:
-        return [*dict.fromkeys(round(1000 * parse_latency(word), 6) for word in text.split(","))]
+        return [*dict.fromkeys(map(parse, text.split(",")))]
     except UsageError as error:
         raise UsageError(f"--{error}") from None
 
@@ -112,12 +128,21 @@ def _check_schedules(jobs: Sequence[Job]) -> None:
             raise UsageError(f"--schedule on {name}{seed}: {error}") from None
 
 
+def cost_warnings(jobs: Sequence[Job]) -> list[str]:
+    """Return a warning for each network that ignores the costs of a graph's links."""
+    graphs = {
+        (job.condition.network, job.condition.fields): job.graph for job in jobs if job.graph.costs
+    }
+    found = (ignored_costs(find(*variant).network, graph) for variant, graph in graphs.items())
+    return [*dict.fromkeys(filter(None, found))]
+
+
 def plan_jobs(
     *,
     clocks: Sequence[str],
     topologies: Sequence[Topology],
     losses: Sequence[int],
-    latencies_ms: Sequence[float],
+    latencies_ms: Sequence[float | None],
     networks: Sequence[tuple[str, Combination]],
     settle_s: float,
     duration_s: float,
@@ -127,18 +152,19 @@ def plan_jobs(
     """Return a job for each combination and seed; raises UsageError."""
     count = len(clocks) * len(topologies) * len(losses) * len(latencies_ms) * len(networks)
     check_run_count(count * max(1, len(schedules)) * (seeds.stop - seeds.start))
-    graph_of = functools.cache(lambda number, seed: topologies[number].graph(seed))
+    graph_of = functools.cache(Topology.graph)
+    with_distances = functools.cache(Topology.with_distances)
     jobs = []
     timetables: list[Schedule | None] = [*schedules] if schedules else [None]
-    combinations = itertools.product(
-        clocks, enumerate(topologies), timetables, losses, latencies_ms, networks
-    )
-    for clock, (number, topology), schedule, loss, latency_ms, (network, fields) in combinations:
+    combinations = itertools.product(clocks, topologies, timetables, losses, latencies_ms, networks)
+    for clock, given, schedule, loss, latency_ms, (network, fields) in combinations:
+        by_distance = latency_ms is None
+        topology = with_distances(given) if by_distance else given
         condition = Condition(
             topology=topology.name,
             nodes=topology.nodes,
             loss_percent=loss,
-            latency_ms=latency_ms,
+            latency_ms=latency_ms or 0.0,
             measured_with=clock,
             settle_s=settle_s,
             duration_s=duration_s,
@@ -147,7 +173,8 @@ def plan_jobs(
             schedule="" if schedule is None else schedule.name,
         )
         jobs += [
-            Job(condition, seed, graph_of(number, seed), schedule, topology.path) for seed in seeds
+            Job(condition, seed, graph_of(topology, seed), schedule, topology.path, by_distance)
+            for seed in seeds
         ]
     _check_schedules(jobs)
     return jobs

@@ -7,6 +7,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
+from podwire.emulator.cluster.spec.topology_field import BY_DISTANCE
 from podwire.emulator.compare.topology.schedule import arguments_of
 from podwire.emulator.compare.variants import find, known
 from podwire.emulator.net.graphs.shapes import RANDOM
@@ -79,6 +80,8 @@ def _topology_options(job: Job) -> list[str]:
     condition = job.condition
     if job.topology_file:
         words, parts = [f"--topology-file={job.topology_file}"], []
+        if job.by_distance:
+            parts.append(f"latency={BY_DISTANCE}")
     else:
         words, parts = [f"--nodes={condition.nodes}"], [condition.topology]
         if condition.topology.startswith(RANDOM):

@@ -41,6 +41,8 @@ class Job(NamedTuple):
     schedule: Schedule | None = None
     # The path of the graph's file, if it has one.
     topology_file: str = ""
+    # Whether the latencies of the graph come from the coordinates in that file.
+    by_distance: bool = False
 
     def impairment_fields(self) -> dict[str, str]:
         """Return the loss and latency of all links, as fields of a cluster's ``topology``."""
@@ -84,7 +86,11 @@ class _Measurement:
             # The cluster starts as a full mesh, with the default names.
             self._graph = dataclasses.replace(job.graph, names=())
         else:
-            topology = {"text": format_topology(job.graph), **job.impairment_fields()}
+            graph = job.graph
+            if not self._variant.network.reads_link_costs():
+                # The command has warned once; each cluster would do so again.
+                graph = dataclasses.replace(graph, costs={})
+            topology = {"text": format_topology(graph), **job.impairment_fields()}
             self._layout = Layout(job.graph.nodes, topology=topology)
         # None until the first fault, so that the start does not count.
         self._failures: FalseFailures | None = None

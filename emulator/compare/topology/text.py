@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 LEGEND: Final = """\
 median (min to max) over the seeds; a single number if all runs agree
 >N: not within N seconds    never: not before the duration of the schedule ended
-n/a: the network declares no node failed, or no delivered echo's route is known
+n/a: the network declares no node failed, or no delivered echo's route or best time is known
 """
 # The heading of a parameter's column, and the phrase for a value.
 _PARAMETERS: Final = {
@@ -87,9 +87,9 @@ def format_value(metric: str, value: float, settle_s: float) -> str:
         return "never" if math.isinf(settle_s) else f">{settle_s:g}"
     if metric == "delivered_percent":
         return f"{math.floor(round(value * 10, 6)) / 10:g}"
-    if metric == "stretch":
+    if metric in ("stretch", "latency_stretch"):
         return f"{value:.2f}"
-    if metric == "recovery_s":
+    if metric in ("recovery_s", "round_trip_ms"):
         return f"{value:.1f}"
     if metric == "false_failures":
         return f"{value:.1f}".removesuffix(".0")

@@ -166,6 +166,8 @@ class ClusterStatus(TypedDict):
     node_port_range: NotRequired[str]
     # The time without a heartbeat after which a node becomes NotReady.
     not_ready_after_s: NotRequired[float]
+    # About settings that may not do what the user expects; only if there are any.
+    warnings: NotRequired[list[str]]
     # None if the components were started separately.
     supervisor: SupervisorStatus | None
     ends_at: NotRequired[str | None]

@@ -1,6 +1,7 @@
 """Parses GML and GraphML, the formats of the Internet Topology Zoo, with networkx.
 
-Only nodes, their labels and edges count.  Parallel edges are one link, and loops are omitted.
+Only nodes, their labels and edges count, and coordinates on request.  Parallel edges are one link,
+and loops are omitted.
 """
 
 from __future__ import annotations
@@ -8,11 +9,14 @@ from __future__ import annotations
 import re
 import warnings
 from collections import Counter
+from dataclasses import replace
 from typing import Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.net.graphs.file_format import parse_topology
+from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.graphs.file_format import MAX_IMPAIRED_LINKS, parse_topology
+from podwire.emulator.net.graphs.geography import latencies_s
 from podwire.emulator.net.graphs.graph import Graph, check_size
 from podwire.emulator.net.graphs.node_names import node_names
 
@@ -24,12 +28,17 @@ _MAX_ERROR_LENGTH: Final = 200
 _GML_START: Final = re.compile(r'#.*|"[^"]*"|(?P<start>\bgraph\s*\[)')
 
 
-def parse_graph(text: str, file_name: str) -> Graph:
-    """Parse GML, GraphML or Podwire's own format, whichever the text is; raises UsageError."""
+def parse_graph(text: str, file_name: str, *, by_distance: bool = False) -> Graph:
+    """Parse GML, GraphML or Podwire's own format, whichever the text is; raises UsageError.
+
+    With ``by_distance``, links have the latencies that follow from their nodes' coordinates.
+    """
     if text.lstrip().startswith("<"):
         kind, parse = "GraphML", _parse_graphml
     elif _gml_start(text):
         kind, parse = "GML", _parse_gml
+    elif by_distance:
+        raise UsageError(f"{file_name}: latencies by distance need GML or GraphML with coordinates")
     else:
         return parse_topology(text, file_name)
     if len(text) > MAX_CHARACTERS:
@@ -39,7 +48,9 @@ def parse_graph(text: str, file_name: str) -> Graph:
     # networkx does not check the types of a file's values before it uses them.
     malformed = (SyntaxError, ValueError, TypeError, LookupError, AttributeError, RecursionError)
     try:
-        return _converted(parse(text))
+        parsed = parse(text)
+        graph = _converted(parsed)
+        return _with_latencies(graph, parsed) if by_distance else graph
     except UsageError as error:
         raise UsageError(f"{file_name}: {error}") from None
     except (NetworkXException, *malformed) as error:
@@ -106,3 +117,14 @@ def _converted(parsed: Any) -> Graph:
         advice = "; save the graph as undirected" if graph.one_way else ""
         raise UsageError(f"no link works in both directions, so no pair is connected{advice}")
     return graph
+
+
+def _with_latencies(graph: Graph, parsed: Any) -> Graph:
+    found = latencies_s(graph, [attributes for _, attributes in parsed.nodes(data=True)])
+    impairments = {link: Impairment(delay_s=seconds) for link, seconds in found.items() if seconds}
+    if len(impairments) > MAX_IMPAIRED_LINKS:
+        raise UsageError(
+            f"at most {MAX_IMPAIRED_LINKS} links can have their own latency, got "
+            f"{len(impairments)}; give one time for all links instead"
+        )
+    return replace(graph, impairments=impairments)

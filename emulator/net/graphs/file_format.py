@@ -10,6 +10,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.fault_settings import parse_setting
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.graphs.graph import (
+    DEFAULT_COST,
+    MAX_COST,
     MAX_LATENCY_S,
     Graph,
     check_size,
@@ -30,9 +32,9 @@ MAX_STATEMENT_LENGTH: Final = 200
 MAX_IMPAIRED_LINKS: Final = 500
 
 _USAGE: Final = {
-    "link": "link NODE NODE [loss=PERCENT] [latency=TIME]",
+    "link": "link NODE NODE [loss=PERCENT] [latency=TIME] [cost=NUMBER]",
     "cut": "cut NODE NODE [one-way]",
-    "impair": "impair NODE NODE [loss=PERCENT] [latency=TIME]",
+    "impair": "impair NODE NODE [loss=PERCENT] [latency=TIME] [cost=NUMBER]",
     "name": "name NUMBER NAME",
 }
 # A host name that is not a number.
@@ -90,7 +92,9 @@ def format_topology(graph: Graph) -> str:
     """Return the text that ``parse_topology`` reads as this graph, without ``all_links``."""
     lines = [f"nodes {graph.nodes}"]
     lines += [f"name {node} {name}" for node, name in enumerate(graph.names)]
-    lines += [f"link {one} {other}" for one, other in sorted(graph.links | graph.one_way)]
+    for one, other in sorted(graph.links | graph.one_way):
+        cost = graph.cost(one, other)
+        lines.append(f"link {one} {other}" + ("" if cost == DEFAULT_COST else f" cost={cost}"))
     lines += [f"cut {other} {one} one-way" for one, other in sorted(graph.one_way)]
     lines += [
         f"impair {one} {other} loss={each.loss} latency={each.delay_s:.9f}s"
@@ -172,17 +176,17 @@ def _node(word: str, names: Sequence[str]) -> int:
     return int(found[1])
 
 
-def _impairment(options: Sequence[str]) -> Impairment:
+def _link_options(options: Sequence[str]) -> dict[str, str]:
     values: dict[str, str] = {}
     for option in options:
         name, equals, value = option.partition("=")
         name = _ALIASES.get(name, name)
-        if not equals or name not in ("loss", "latency"):
-            raise UsageError(f"expected loss=PERCENT or latency=TIME, got {option!r}")
+        if not equals or name not in ("loss", "latency", "cost"):
+            raise UsageError(f"expected loss=PERCENT, latency=TIME or cost=NUMBER, got {option!r}")
         if name in values:
             raise UsageError(f"{name} is given twice")
         values[name] = value
-    return parse_impairment(values.get("loss", "0"), values.get("latency", "0"))
+    return values
 
 
 class _Builder:
@@ -195,6 +199,7 @@ class _Builder:
         self._cut: set[Pair] = set()
         self._impairments: dict[Pair, Impairment] = {}
         self._impaired: set[Pair] = set()
+        self._costs: dict[Pair, int] = {}
 
     def apply(self, statement: _Statement) -> None:
         link = link_between(statement.source, statement.destination)
@@ -208,11 +213,16 @@ class _Builder:
         if statement.keyword == "cut":
             self._add_cut(statement, name)
         elif statement.options:
-            self._add_impairment(link, _impairment(statement.options), name)
+            values = _link_options(statement.options)
+            if "cost" in values:
+                self._add_cost(link, values.pop("cost"), name)
+            if values:
+                impairment = parse_impairment(values.get("loss", "0"), values.get("latency", "0"))
+                self._add_impairment(link, impairment, name)
         elif statement.keyword == "impair":
-            raise UsageError("impair needs loss=PERCENT, latency=TIME or both")
-        if link in self._impaired and {link, link[::-1]} <= self._cut:
-            raise UsageError(f"{name} is cut, so its loss and latency would have no effect")
+            raise UsageError("impair needs loss=PERCENT, latency=TIME or cost=NUMBER")
+        if (link in self._impaired or link in self._costs) and {link, link[::-1]} <= self._cut:
+            raise UsageError(f"{name} is cut, so its loss, latency or cost would have no effect")
 
     def _add_cut(self, statement: _Statement, name: str) -> None:
         if list(statement.options) not in ([], ["one-way"]):
@@ -223,6 +233,13 @@ class _Builder:
         if directions & self._cut:
             raise UsageError(f"{name} is cut twice")
         self._cut |= directions
+
+    def _add_cost(self, link: Pair, text: str, name: str) -> None:
+        if not text.isdecimal() or not 1 <= int(text) <= MAX_COST:
+            raise UsageError(f"cost must be an integer from 1 to {MAX_COST}, got {text!r}")
+        if link in self._costs:
+            raise UsageError(f"{name} has two costs; one applies to both directions")
+        self._costs[link] = int(text)
 
     def _add_impairment(self, link: Pair, impairment: Impairment, name: str) -> None:
         if link in self._impaired:
@@ -238,7 +255,10 @@ class _Builder:
 
     def graph(self) -> Graph:
         working = {*self._links, *((other, one) for one, other in self._links)} - self._cut
-        graph = replace(Graph.of_directions(self._names, working), impairments=self._impairments)
+        costs = {link: cost for link, cost in self._costs.items() if cost != DEFAULT_COST}
+        graph = replace(
+            Graph.of_directions(self._names, working), impairments=self._impairments, costs=costs
+        )
         check_size(graph.nodes, graph.link_count)
         if not graph.links:
             raise UsageError("no link works in both directions, so no pair is connected")

@@ -25,6 +25,9 @@ MAX_GRAPH_NODES: Final = 1000
 MAX_LINKS: Final = 5000
 # Of one link in one direction: twice the interval in which gossip expects a probe's response.
 MAX_LATENCY_S: Final = 2.0
+# A path of links without a declared cost costs its hops.  The maximum is that of OSPF.
+DEFAULT_COST: Final = 1
+MAX_COST: Final = 65_535
 
 # Two nodes by their numbers.  For a link, the lower number comes first.
 Pair = tuple[int, int]
@@ -56,7 +59,8 @@ class Graph:
     a link that fails in one direction.  ``one_way`` has the remaining direction of such links, as
     source and destination.  ``impairments`` has the loss and latency of single links, and
     ``all_links`` adds to them.  Without ``names``, the nodes are node-0, node-1 and so on; the
-    graph of a cluster always has names.
+    graph of a cluster always has names.  ``costs`` has those that are not the default; they are
+    input for routing protocols, and do nothing to packets.
     """
 
     nodes: int
@@ -65,6 +69,7 @@ class Graph:
     impairments: Mapping[Pair, Impairment] = field(default_factory=dict, hash=False)
     names: tuple[str, ...] = ()
     all_links: Impairment = Impairment()  # noqa: RUF009 - it is immutable
+    costs: Mapping[Pair, int] = field(default_factory=dict, hash=False)
 
     @classmethod
     def of_directions(cls, names: Sequence[str], directions: Set[Pair]) -> Graph:
@@ -89,6 +94,10 @@ class Graph:
     def numbers(self) -> Mapping[str, int]:
         """The nodes' numbers, by host name."""
         return {self.name_of(node): node for node in range(self.nodes)}
+
+    def cost(self, one: int, other: int) -> int:
+        """Return the cost of a link, which is the same in both directions."""
+        return self.costs.get(link_between(one, other), DEFAULT_COST)
 
     def lacks_link(self, source: str, destination: str) -> bool:
         """Return whether these are two of the nodes, and have no link in this direction."""
@@ -128,6 +137,7 @@ class Graph:
             {
                 "ends": [*ends],
                 **({"one_way": True} if ends in self.one_way else {}),
+                **({"cost": self.cost(*ends)} if link_between(*ends) in self.costs else {}),
                 **_settings(self.impairments.get(link_between(*ends), Impairment())),
             }
             for ends in sorted(self.links | self.one_way)
@@ -147,6 +157,7 @@ class Graph:
             {link: each for link, each in impairments.items() if each != Impairment()},
             tuple(value["nodes"]),
             _impairment(value),
+            {link_between(*ends): each["cost"] for ends, each in links.items() if "cost" in each},
         )
 
     def carries(self, source: int, destination: int) -> bool:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.cluster.spec.conflicts import pool_overlap
+from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.net.faults import KUBELET
@@ -49,8 +49,8 @@ class Simulated(Machines):
     def __init__(self, spec: ClusterSpec) -> None:
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
-        if overlap := pool_overlap(spec):
-            warnings.warn(overlap, RuntimeWarning, stacklevel=2)
+        for warning in spec_warnings(spec):
+            warnings.warn(warning, RuntimeWarning, stacklevel=2)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None

@@ -71,6 +71,7 @@ def test_latency_delays_echoes_but_does_not_lose_them() -> None:
     values = measure("flannel", "nodes 3", latency_ms=700.0)
     assert values["delivered_percent"] == 100
     assert values["recovery_s"] == 0
+    assert (values["round_trip_ms"], values["latency_stretch"]) == pytest.approx((1400.4, 1))
 
 
 def test_a_crashed_daemon_is_the_reason_of_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:

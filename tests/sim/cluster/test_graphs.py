@@ -93,3 +93,29 @@ async def test_a_file_names_the_nodes_and_a_removed_one_returns(tmp_path: Path) 
         assert "time=70." in (await cluster.exec("c", "ping", "-c2", "b")).stdout
         assert "100% packet loss" in (await cluster.exec("c", "ping", "-c1", "-W1", "a")).stdout
         assert [each.name for each in (await cluster.topology()).neighbors("b")] == ["a", "c"]
+
+
+COSTLY = {"text": "nodes 3\nimpair 0 1 cost=5"}
+CHEAPEST = """\
+from podwire.networks import RoutingProtocol
+
+class Cheapest(RoutingProtocol):
+    def start(self):
+        relay = min(self.neighbors, key=self.link_cost)
+        self.set_routes({n: relay if self.link_cost(n) == 5 else n for n in self.neighbors})
+"""
+
+
+@pytest.mark.filterwarnings("error")
+async def test_a_protocol_reads_the_costs_of_its_links(tmp_path: Path) -> None:
+    (path := tmp_path / "cheapest.py").write_text(CHEAPEST)
+    async with Cluster(network=str(path), topology=COSTLY, dns=False, time="virtual") as cluster:
+        route = await cluster.exec("node-1", "ip", "route", "get", "10.244.0.9")
+        assert ".203 dev" in route.stdout
+
+
+async def test_a_network_that_ignores_costs_draws_a_warning(tmp_path: Path) -> None:
+    (path := tmp_path / "hops.py").write_text(CHEAPEST.replace("self.link_cost", "len"))
+    for network in ("flannel", "calico", "gossip", "weave", str(path)):
+        with pytest.warns(RuntimeWarning, match="ignores the costs of links"):
+            Cluster(network=network, topology=COSTLY, time="virtual")

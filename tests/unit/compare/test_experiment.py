@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import math
 import random
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -35,6 +36,7 @@ class Scripted:
     nodes = "abcdef"
 
     max_echoes_per_s = math.inf
+    base_latency_s = 0.0
 
     def __init__(self, delivers: Delivers, round_trip_s: float) -> None:
         self._delivers, self._round_trip_s = delivers, round_trip_s
@@ -56,7 +58,7 @@ class Scripted:
     async def inject(self, faults: object) -> None:
         self._cut_at = self.now()
 
-    async def echo(self, source: Pod, ip: str, timeout_s: float) -> bool:
+    async def echo(self, source: Pod, ip: str, timeout_s: float) -> float | None:
         self._echo_octets += 84
         since = self.now() - self._cut_at
         round_trip_s = self._round_trip_s if since >= 0 else 0
@@ -65,9 +67,10 @@ class Scripted:
         times = {since, since + round_trip_s}
         is_delivered = all(self._delivers(name, at) for name in names for at in times)
         await asyncio.sleep(round_trip_s if is_delivered else timeout_s)
-        return is_delivered
+        return round_trip_s if is_delivered else None
 
-    ping = echo
+    async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
+        return await self.echo(source, ip, timeout_s) is not None
 
     async def addresses(self, node: str) -> list[str]:
         return [f"address of {node}"]
@@ -103,6 +106,17 @@ def test_a_healthy_network() -> None:
     assert (values["delivered_percent"], values["recovery_s"]) == (100, 0)
     assert values["stretch"] == pytest.approx(31 / 30)
     assert values["control_bytes_per_s"] == pytest.approx(100, abs=0.5)
+
+
+def test_lost_echoes_have_no_round_trip() -> None:
+    values = measure(outages(ab=(0, math.inf)), latency_ms=30)
+    assert (values["round_trip_ms"], values["latency_stretch"]) == pytest.approx((60, 1))
+
+
+def test_the_stretch_follows_the_costs() -> None:
+    # a's detour is the cheapest path, and b's direct route costs five times as much.
+    values = measure(outages(), replace(MESH, costs={(0, 1): 10}))
+    assert values["stretch"] == pytest.approx(34 / 30)
 
 
 def test_the_slowest_pair_determines_the_recovery() -> None:

@@ -81,7 +81,7 @@ def test_long_schedules_have_different_names() -> None:
 def test_a_timeline_is_saved_and_only_a_schedule_adds_columns() -> None:
     plain = Result(PLAIN, 1, 4, {"recovery_s": 1})
     assert from_csv(to_csv([plain, RESULT])) == [plain, RESULT]
-    assert to_csv([plain]).splitlines()[0].endswith(",control_packets_per_s,method")
+    assert to_csv([plain]).splitlines()[0].endswith(",latency_stretch,method")
     assert FORMAT.from_journal(json.loads(json.dumps(FORMAT.to_journal(RESULT)))) == RESULT
 
 

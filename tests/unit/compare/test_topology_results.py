@@ -59,9 +59,9 @@ def test_the_table_has_columns_only_for_what_varies() -> None:
     assert title == "ring, 9 nodes, virtual time, settle 90 s, duration 60 s; gossip with b=true"
     assert rows[0].startswith("network a runs delivered, % recovery, s")
     assert rows[1:] == [
-        "gossip 1s 3 100 2.0 (1.0 to >90) n/a n/a n/a",
-        "gossip 2s 1 100 3.0 n/a n/a n/a",
-        "weave - 1 100 >90 n/a n/a n/a",
+        "gossip 1s 3 100 2.0 (1.0 to >90) n/a n/a n/a n/a n/a",
+        "gossip 2s 1 100 3.0 n/a n/a n/a n/a n/a",
+        "weave - 1 100 >90 n/a n/a n/a n/a n/a",
     ]
 
 
@@ -94,6 +94,15 @@ def test_csv_has_a_row_for_each_run_and_no_formulas() -> None:
 def test_a_damaged_csv_file_is_rejected(value: str) -> None:
     with pytest.raises(UsageError, match="line 3 is not a valid result"):
         from_csv(to_csv(results(1, 7.5)).replace("7.5", value))
+
+
+def test_a_csv_file_without_round_trips_is_still_read() -> None:
+    text = (
+        "topology,nodes,loss_percent,latency_ms,measured_with,settle_s,duration_s,network,seed,"
+        "links,delivered_percent,recovery_s,stretch,false_failures,control_bytes_per_s,"
+        "control_packets_per_s\nring,9,0,0,virtual time,90,60,gossip,1,9,100,2,,,,\n"
+    )
+    assert [each.values for each in from_csv(text)] == [results(2)[0].values]
 
 
 def test_a_row_of_totals_is_not_a_run() -> None:

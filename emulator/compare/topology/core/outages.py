@@ -27,6 +27,8 @@ class Echo:
     flow: Pair
     sent_s: float
     is_delivered: bool | None = None
+    # If it was delivered: as its node has measured it, without the time of the control requests.
+    round_trip_s: float = 0.0
 
 
 @dataclass(slots=True)

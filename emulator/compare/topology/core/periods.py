@@ -36,6 +36,13 @@ class Period(NamedTuple):
     is_lossy: bool = False
     # An upper bound of the time that a packet takes for one link.
     hop_s: float = 0.0
+    # The active faults, and the impairment of all links.
+    effects: Sequence[Effect] = ()
+
+    def latency_s(self, link: Pair) -> float:
+        """Return the mean time that the topology and the faults add to a packet on a link."""
+        added_s = sum(each.impairment.delay_s for each in self.effects if link in each.links)
+        return self.graph.impairments.get(link, Impairment()).delay_s + added_s
 
     def connects(self, pair: Pair) -> bool:
         """Return whether a path of working links joins two nodes."""
@@ -70,6 +77,7 @@ def periods_of(
             stopped=frozenset(node for each in active for node in each.stopped),
             is_lossy=any(each.loss or each.corrupt for each in (*added, *own)),
             hop_s=slowest_s + sum(each.delay_s + each.jitter_s for each in added),
+            effects=(*active, Effect(start_s, end_s, links, uniform)),
         )
         periods.append(period)
     return periods

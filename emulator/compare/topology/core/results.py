@@ -27,10 +27,12 @@ class Metric(NamedTuple):
 METRICS: Final = {
     "delivered_percent": Metric("Delivered echoes", "%", "delivered, %"),
     "recovery_s": Metric("Recovery time", "seconds", "recovery, s"),
-    "stretch": Metric("Path stretch", "hops / shortest hops", "stretch"),
+    "stretch": Metric("Path stretch", "length / shortest length", "stretch"),
     "false_failures": Metric("False failures", "events", "false failures"),
     "control_bytes_per_s": Metric("Control traffic per node", "B/s", "control, B/s"),
     "control_packets_per_s": Metric("Control traffic per node", "packets/s", ""),
+    "round_trip_ms": Metric("Mean round trip", "ms", "RTT, ms"),
+    "latency_stretch": Metric("Latency stretch", "round trip / best round trip", "RTT / best"),
 }
 
 

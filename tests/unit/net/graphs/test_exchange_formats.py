@@ -47,7 +47,8 @@ def test_a_directed_edge_is_a_one_way_link() -> None:
 
 def test_a_graph_survives_being_stored_and_sent() -> None:
     text = "nodes 3\nname 0 node-1\nname 1 b\ncut 0 2 one-way\nimpair 2 0 loss=0.5 latency=1.5ms"
-    graph = parse_graph(text, "lab")
+    graph = parse_graph(f"{text} cost=7", "lab")
+    assert (graph.cost(2, 0), graph.cost(0, 1)) == (7, 1)
     assert parse_graph(format_topology(graph), "lab") == graph
     assert Graph.from_json(graph.to_json()) == graph
 
