@@ -81,7 +81,8 @@ class Membership:
     ``meta`` is the metadata it advertises, ``seeds`` are addresses (ip, port) where others may be.
     ``expected`` are members that start with it: they know each other, and this one, from the start.
     A node that begins alone finds the others through ``node_seeds`` instead; see ``Joiner``.
-    With ``routes``, a member that is a node (``NodeTags``) finds paths around broken links.
+    With ``routes``, a member that is a node (``NodeTags``) finds paths around broken links, and
+    never tries those to the ``unlinked`` nodes.
     """
 
     def __init__(
@@ -101,6 +102,7 @@ class Membership:
         expected: Collection[MemberRecord] = (),
         node_seeds: Seeds | None = None,
         routes: bool = False,
+        unlinked: frozenset[str] = frozenset(),
     ) -> None:
         settings = self._settings = settings or GossipSettings()
         self._rng = rng
@@ -149,7 +151,7 @@ class Membership:
             first_at=probe_at,
         )
         self._time = RunningTime(now)
-        self._router = self._start_router() if routes and settings.extensions else None
+        self._router = self._start_router(unlinked) if routes and settings.extensions else None
         # The missed time that has not yet affected the health.
         self._missed_s = 0.0
         self._gossip_at = now
@@ -161,7 +163,7 @@ class Membership:
         self._has_asked_all = False
         self._joiner = None if node_seeds is None else self._new_joiner(node_seeds, now)
 
-    def _start_router(self) -> Router:
+    def _start_router(self, unlinked: frozenset[str]) -> Router:
         router = Router(
             self._table,
             self._prober,
@@ -171,6 +173,7 @@ class Membership:
             time=self._time,
             events=self._events,
             rng=self._rng,
+            unlinked=unlinked,
         )
         self._selection.links = router.knowledge
         return router

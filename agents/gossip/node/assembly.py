@@ -26,6 +26,7 @@ from podwire.agents.gossip.node.families import Dataplanes
 from podwire.agents.gossip.node.host_sockets import HostSockets
 from podwire.agents.gossip.node.initial_members import begins_alone, initial_members, tags_of
 from podwire.agents.gossip.node.pods import RoutedPods
+from podwire.agents.gossip.node.readiness import until_routed
 from podwire.agents.gossip.node.reports import STATES
 from podwire.agents.gossip.node.reservations import SUBNET_FILE, reserved_subnets
 from podwire.agents.gossip.node.serf import SerfTools
@@ -91,12 +92,15 @@ class GossipNode(NodeNetwork):
         self._is_separate = config.find_nodes is not None
         self._begins_alone = begins_alone(config)
         planned_nodes = (config.nodes[number],) if self._is_separate else tuple(config.nodes)
-        initial = initial_members(planned_nodes, network, versions)
+        # memberlist has no relays, and so no use for the topology.
+        self._graph = graph = config.topology.graph if network.settings.extensions else None
+        self._unlinked = frozenset(graph.unlinked_from(config.name) if graph else ())
+        initial = initial_members(planned_nodes, network, versions, graph)
         self._log = EventLog(self._env, config.gateway)
         self._addresses: NodeAddresses = NodeAddresses(
             machine, initial, member=lambda name: self._member.member(name), warn=self._log.warn
         )
-        self._seeds = initial.seeds
+        self._seeds = initial.seeds_except(self._unlinked)
         self._own = self._addresses.own
         self.plugin = self._pods = pods = RoutedPods(
             machine.kernel, config.root, network, mtu=self._dataplane.mtu
@@ -170,6 +174,7 @@ class GossipNode(NodeNetwork):
             expected=tuple(expected),
             keys=None if self._keys is None else self._keys.open(env.rng),
             routes=True,
+            unlinked=self._unlinked,
         )
         self._member.watchers = self._watchers
         self._daemon = GossipDaemon(
@@ -304,6 +309,8 @@ class GossipNode(NodeNetwork):
             limit_s = PEER_CHECK_S if self._checks_peers else DISCOVERY_S
             await wait_for_event(self._has_all_routes, limit_s)
             self._has_all_routes.set()
+        if self._graph is not None:
+            await until_routed(self._graph, self._member, self._routes)
         env.ready(f"pods get addresses from {self._dataplane.in_use(self._subnets.current)[0]}")
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.gossip.core.links.report import Report, with_report
 from podwire.agents.gossip.core.membership import PORT
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.subnets import SubnetPlan
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.graphs.graph import Graph
 
 # Up to this many nodes that start together discover each other.  That takes CPU time for each pair.
 MAX_DISCOVERING: Final = 3
@@ -51,15 +53,28 @@ class InitialMembers(NamedTuple):
     nodes: KnownNodes
     directory: Directory
 
+    def seeds_except(self, names: frozenset[str]) -> tuple[tuple[int, int], ...]:
+        """Return the seeds without those of these nodes."""
+        if not names:
+            return self.seeds
+        return tuple(
+            (each.ip, each.port) for each in self.records.values() if each.name not in names
+        )
+
 
 @shared_by_cluster
 def initial_members(
-    nodes: tuple[UnderlayEntry, ...], network: GossipNetworkSettings, versions: bytes
+    nodes: tuple[UnderlayEntry, ...],
+    network: GossipNetworkSettings,
+    versions: bytes,
+    graph: Graph | None,
 ) -> InitialMembers:
-    """Derive the initial knowledge from the nodes of the cluster file."""
+    """Derive the initial knowledge from the nodes and the topology of the cluster file."""
     addresses = [(parse_ip(node.underlay), node.ip_number) for node in nodes]
     seeds = tuple((real, PORT) for real, _ in addresses)
     records = _planned_records(nodes, network, versions)
+    if graph is not None:
+        records = {name: _with_missing_links(name, records, graph) for name in records}
     return InitialMembers(records, seeds, KnownNodes(nodes), Directory(addresses))
 
 
@@ -75,3 +90,11 @@ def _planned_records(
             node.name, parse_ip(node.underlay), PORT, tags.emit(), 1, MemberState.ALIVE, versions
         )
     return records
+
+
+def _with_missing_links(
+    name: str, records: Mapping[str, MemberRecord], graph: Graph
+) -> MemberRecord:
+    """Return a node's record with its first link report, so that paths need no message."""
+    down = frozenset(records[other].ip for other in graph.unlinked_from(name) & records.keys())
+    return records[name]._replace(meta=with_report(records[name].meta, Report(down=down)))

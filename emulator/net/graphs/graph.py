@@ -109,11 +109,12 @@ class Graph:
         lacks = self.lacks_link
         return {other for other in self.numbers if lacks(name, other) or lacks(other, name)}
 
-    def unreachable_from(self, name: str) -> set[str]:
-        """Return the nodes to which a node has no path."""
+    def unreachable_from(self, name: str, without: Iterable[str] = ()) -> set[str]:
+        """Return the nodes to which a node has no path, if those in ``without`` are down."""
         if name not in self.numbers:
             return set()
-        reached = _distances_from(self.numbers[name], self._neighbors)
+        down = {self.numbers[each] for each in without}
+        reached = _distances_from(self.numbers[name], self._neighbors, down)
         return {other for other, number in self.numbers.items() if number not in reached}
 
     def impairments_between(self, source: str, destination: str) -> tuple[Impairment, ...]:
@@ -218,12 +219,14 @@ def _impairment(settings: Mapping[str, Any]) -> Impairment:
     return Impairment(loss=settings.get("loss", 0), delay_s=settings.get("delay_s", 0))
 
 
-def _distances_from(source: int, neighbors: Sequence[Sequence[int]]) -> dict[int, int]:
+def _distances_from(
+    source: int, neighbors: Sequence[Sequence[int]], down: Set[int] = frozenset()
+) -> dict[int, int]:
     hops, queue = {source: 0}, deque([source])
     while queue:
         node = queue.popleft()
         for neighbor in neighbors[node]:
-            if neighbor not in hops:
+            if neighbor not in hops and neighbor not in down:
                 hops[neighbor] = hops[node] + 1
                 queue.append(neighbor)
     return hops

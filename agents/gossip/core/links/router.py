@@ -69,11 +69,13 @@ class Router:
         time: RunningTime,
         events: deque[Event],
         rng: random.Random,
+        unlinked: frozenset[str] = frozenset(),
     ) -> None:
         self.next_hops: dict[str, str] = {}
         self.fastest_paths: dict[str, FastestPath] = {}
         # True if this node's last update is flooded, and so needs no announcement to other nodes.
         self.floods_own_record = False
+        self._unlinked = unlinked
         self._table = table
         self._prober = prober
         self._outbox = outbox
@@ -115,6 +117,11 @@ class Router:
         self._watched: list[int] | None = None
         for record in table.unsorted():
             graph.update(record.name, record)
+        if unlinked:
+            self._update_missing_links(time.last)
+            self._advertise(time.last)
+        if not graph.is_full_mesh:
+            self._compute_soon(time.last)
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -234,6 +241,8 @@ class Router:
             return
         self._links.forget(released, now)
         self._flaps.forget(released)
+        if (name in self._unlinked) != (address in self._links.missing) or released:
+            self._update_missing_links(now)
         if address in graph.failed:
             # A node that has left tests no links.
             if graph.own in graph.nodes:
@@ -244,6 +253,10 @@ class Router:
         self._digests.graph_changed(now)
         if not graph.is_full_mesh or graph.has_paths or self._links.down:
             self._compute_soon(now)
+
+    def _update_missing_links(self, now: float) -> None:
+        """Tell the monitor the addresses of the unlinked nodes, which can join late or move."""
+        self._links.set_missing({*map(self._graph.address_of, self._unlinked)} - {0}, now)
 
     def _compute_soon(self, now: float) -> None:
         pause_s = COMPUTE_PAUSE_S + COMPUTE_PAUSE_EACH_NODE_S * len(self._graph.nodes)
