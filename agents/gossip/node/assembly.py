@@ -310,7 +310,9 @@ class GossipNode(NodeNetwork):
             await wait_for_event(self._has_all_routes, limit_s)
             self._has_all_routes.set()
         if self._graph is not None:
-            await until_routed(self._graph, self._member, self._routes)
+            await until_routed(
+                self._graph, self._member, self._routes, is_planned=not self._checks_peers
+            )
         env.ready(f"pods get addresses from {self._dataplane.in_use(self._subnets.current)[0]}")
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)

@@ -75,7 +75,12 @@ async def test_with_relays_only_a_cut_of_a_link_is_a_fault(network: str) -> None
 
 async def test_a_route_that_ignores_the_graph_is_the_cause() -> None:
     async with Cluster(network="gossip", topology=LINE, dns=False, time="virtual") as cluster:
-        await set_scene(cluster, is_routable=False)  # gossip begins with direct routes
+        await set_scene(cluster)
+        pod_ip = (await cluster.get("pod/w1"))["status"]["podIP"]
+        node_ip = (await cluster.get("pod/w1"))["status"]["hostIP"]
+        await cluster.exec(
+            "node-0", *f"ip route add {pod_ip} via {node_ip} dev tunl0 onlink".split()
+        )
         cause = (await cluster.trace("client", "w1:80")).cause
         assert "needs a missing link (the topology has no link from node-0 to node-1)" in cause
 

@@ -56,6 +56,7 @@ class Router:
 
     ``next_hops`` has the name of the first relay to each node that is not reached directly, and
     ``fastest_paths`` has the round trips of those paths if latency has chosen them.
+    ``unlinked`` names the nodes to which the declared topology has no link.
     """
 
     def __init__(
