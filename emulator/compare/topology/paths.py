@@ -54,7 +54,7 @@ class Paths:
     @cached_property
     def _cheapest(self) -> BestPaths:
         graph = self._period.graph
-        return BestPaths({link: graph.cost(*link) for link in graph.links})
+        return BestPaths(graph, graph.cost)
 
     async def loops(self, source: int, destination: int) -> bool:
         """Return whether a path returns to one of its nodes."""

@@ -124,7 +124,8 @@ def _effect(entry: Entry, graph: Graph) -> Effect:
         return effect._replace(links=links, stopped=near)
     settings = dict(kind.defaults) | entry.options
     settings.pop("one", None)
-    return effect._replace(links=links, impairment=impairment_of(settings))
+    spared = far - near if settings.get("one_way") else frozenset()
+    return effect._replace(links=links, impairment=impairment_of(settings), spared=spared)
 
 
 def _nodes(place: str, graph: Graph) -> frozenset[int]:

@@ -20,6 +20,8 @@ GRAPH = parse_topology("nodes 3\nimpair 0 1 latency=99ms", "lab")
         ("{at: 5s, cut: [node-0, node-2]}", 4),
         ("{at: 1s, cut: [node-0, node-2]}", 200),
         ("{at: 1s, impair: [node-0, node-2], delay: 8ms}", 20),
+        ("{at: 1s, impair: [node-0, node-2], delay: 8ms, one_way: true}", 12),
+        ("{at: 1s, impair: [node-0, node-2], delay: 8ms, port: 80}", 4),
     ],
 )
 def test_the_best_path_is_that_of_the_moment(fault: str, best_ms: float) -> None:

@@ -7,18 +7,20 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable
 
-    from podwire.emulator.net.graphs.graph import Pair
+    from podwire.emulator.net.graphs.graph import Graph
 
 
 class BestPaths:
-    """The shortest paths over two-way links with these lengths, computed on demand."""
+    """The shortest paths over a graph's two-way links, computed on demand."""
 
-    def __init__(self, lengths: Mapping[Pair, float]) -> None:
+    def __init__(self, graph: Graph, length: Callable[[int, int], float]) -> None:
+        """``length`` returns that of a link, from its first argument to its second."""
         self._neighbors: dict[int, dict[int, float]] = defaultdict(dict)
-        for (one, other), length in lengths.items():
-            self._neighbors[one][other] = self._neighbors[other][one] = length
+        for one, other in graph.links:
+            self._neighbors[one][other] = length(one, other)
+            self._neighbors[other][one] = length(other, one)
         self._by_source: dict[int, dict[int, float]] = {}
 
     def length(self, source: int, destination: int) -> float:

@@ -8,6 +8,7 @@ import math
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.graphs.graph import link_between
 
 if TYPE_CHECKING:
     from collections.abc import Sequence, Set
@@ -23,6 +24,13 @@ class Effect(NamedTuple):
     links: frozenset[Pair] = frozenset()
     impairment: Impairment = Impairment(loss=100)
     stopped: frozenset[int] = frozenset()
+    # Of a one-way fault: the nodes whose packets pass unchanged.
+    spared: frozenset[int] = frozenset()
+
+    def delay_s(self, source: int, destination: int) -> float:
+        """Return the mean delay of an echo, which has no port, in this direction."""
+        is_hit = link_between(source, destination) in self.links and source not in self.spared
+        return self.impairment.delay_s if is_hit and not self.impairment.port else 0.0
 
 
 class Period(NamedTuple):
@@ -39,10 +47,12 @@ class Period(NamedTuple):
     # The active faults, and the impairment of all links.
     effects: Sequence[Effect] = ()
 
-    def latency_s(self, link: Pair) -> float:
-        """Return the mean time that the topology and the faults add to a packet on a link."""
-        added_s = sum(each.impairment.delay_s for each in self.effects if link in each.links)
-        return self.graph.impairments.get(link, Impairment()).delay_s + added_s
+    def latency_s(self, source: int, destination: int, base_s: float) -> float:
+        """Return an echo's mean time on a link that takes ``base_s`` without impairments."""
+        own = self.graph.impairments.get(link_between(source, destination), Impairment())
+        return (
+            base_s + own.delay_s + sum(each.delay_s(source, destination) for each in self.effects)
+        )
 
     def connects(self, pair: Pair) -> bool:
         """Return whether a path of working links joins two nodes."""

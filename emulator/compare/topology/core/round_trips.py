@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import statistics
 from typing import TYPE_CHECKING
 
@@ -24,13 +25,13 @@ def round_trip_metrics(
     measured_s, best_s = [], []
     for period in periods:
         fastest = BestPaths(
-            {link: base_latency_s + period.latency_s(link) for link in period.graph.links}
+            period.graph, functools.partial(period.latency_s, base_s=base_latency_s)
         )
         for echo in echoes:
             is_before_end = period is periods[-1] or echo.sent_s + echo.round_trip_s < period.end_s
             if echo.is_delivered and period.start_s <= echo.sent_s and is_before_end:
                 measured_s.append(echo.round_trip_s)
-                best_s.append(2 * fastest.length(*echo.flow))
+                best_s.append(fastest.length(*echo.flow) + fastest.length(*echo.flow[::-1]))
     values = {}
     if measured_s:
         values["round_trip_ms"] = 1000 * statistics.fmean(measured_s)
