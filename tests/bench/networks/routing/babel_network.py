@@ -56,6 +56,8 @@ def why_not() -> str:
 class BabelNetwork:
     """The running namespaces."""
 
+    tunnel_bytes = 0
+
     def __init__(self, switch: str, namespaces: Sequence[str]) -> None:
         self._switch = switch
         self._namespaces = namespaces
@@ -79,6 +81,10 @@ class BabelNetwork:
         pairs = ", ".join(f"port{a} . port{b}, port{b} . port{a}" for a, b in links)
         rules = _CUT_RULES.format(pairs=pairs)
         await _run("ip", "netns", "exec", self._switch, "nft", "-f", "-", stdin=rules)
+
+    async def heal(self) -> None:
+        """Repair all links."""
+        await _run("ip", "netns", "exec", self._switch, "nft", "delete table bridge cuts")
 
 
 @contextlib.asynccontextmanager

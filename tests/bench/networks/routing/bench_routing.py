@@ -1,6 +1,6 @@
 """How soon gossip, Weave and the real babeld route around many failed links.
 
-``python -m tests.bench.networks.routing.bench_routing [SYSTEM …] [GRAPH …]``
+``python -m tests.bench.networks.routing.bench_routing [--idle SECONDS] [SYSTEM …] [GRAPH …]``
 
 Each trial starts a full mesh and counts what its idle nodes send.  It then exchanges echoes between
 all pairs, cuts every link that is not in the graph, and waits until all echoes are answered again.
@@ -10,6 +10,7 @@ they mostly wait.  babeld needs root and the Debian package of that name.
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import contextlib
 import functools
@@ -19,9 +20,10 @@ import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.networks.routing import babel_network
-from tests.bench.networks.routing.echoes import Echoes, running_echoes
+from tests.bench.networks.routing.echoes import STABLE_S, Echoes, running_echoes
 from tests.bench.networks.routing.graphs import GRAPHS, Graph
 from tests.bench.networks.routing.pod_network import PodNetwork, pod_network
+from tests.bench.networks.routing.traffic import control_traffic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -34,11 +36,10 @@ RIVAL: Final = "babeld-equal"
 IDLE_S: Final = 60.0
 # Weave needs up to 60 s to notice a silent peer.
 RECOVERY_LIMIT_S: Final = 90.0
-_SENT_BYTES: Final = "/sys/class/net/eth0/statistics/tx_bytes"
 
 
 class System(NamedTuple):
-    """``concurrency`` is how many of its trials may start or exchange echoes at a time."""
+    """``concurrency`` is how many of its trials may start or recover at a time."""
 
     start: Callable[[Graph], contextlib.AbstractAsyncContextManager[Network]]
     concurrency: int
@@ -52,8 +53,8 @@ SYSTEMS: Final = {
     ),
     RIVAL: System(functools.partial(babel_network.babel_network, babel_network.EQUAL_TRAFFIC), 1),
 }
-# A system runs alone if its recovery is short enough to depend on the host's load.
-STAGES: Final = (("gossip",), (RIVAL,), ("weave", "babeld"))
+# Short recoveries depend on the host's load, so Weave runs later.  babeld needs little CPU time.
+STAGES: Final = (("gossip", RIVAL), ("weave", "babeld"))
 
 
 class Result(NamedTuple):
@@ -61,24 +62,28 @@ class Result(NamedTuple):
 
     recovery_s: float | None
     healthy_traffic: float
+    loaded_traffic: float
     cut_traffic: float
 
 
-async def run_trial(system: System, graph: Graph, busy: asyncio.Semaphore) -> Result:
+async def run_trial(system: System, graph: Graph, busy: asyncio.Semaphore, idle_s: float) -> Result:
     """Measure one system on one graph."""
     async with contextlib.AsyncExitStack() as stack:
         async with busy:
             network = await stack.enter_async_context(system.start(graph))
-            async with running_echoes(network) as echoes:
-                await _until_mesh_delivers(echoes, graph)
-        healthy_traffic = await _idle_traffic(network)
+        async with running_echoes(network) as echoes:
+            await _until_mesh_delivers(echoes, graph)
+        healthy = await control_traffic(network, idle_s)
 
         async with busy, running_echoes(network) as echoes:
-            await _until_mesh_delivers(echoes, graph)
+            loaded, _ = await asyncio.gather(
+                control_traffic(network, STABLE_S, echoes), _until_mesh_delivers(echoes, graph)
+            )
             began = asyncio.get_running_loop().time()
             await network.cut(graph.cuts)
             recovery_s = await echoes.until_stable(began, RECOVERY_LIMIT_S)
-        return Result(recovery_s, healthy_traffic, await _idle_traffic(network))
+        with_cuts = await control_traffic(network, idle_s)
+        return Result(recovery_s, *map(statistics.mean, (healthy, loaded, with_cuts)))
 
 
 async def _until_mesh_delivers(echoes: Echoes, graph: Graph) -> None:
@@ -86,48 +91,41 @@ async def _until_mesh_delivers(echoes: Echoes, graph: Graph) -> None:
         raise RuntimeError(f"{graph.name}: echoes are lost without a cut; is the host overloaded?")
 
 
-async def _idle_traffic(network: Network) -> float:
-    """Return the bytes per second that a node sends on average, without echoes."""
-    loop = asyncio.get_running_loop()
-
-    async def of_node(node: int) -> float:
-        before, began = int(await network.read_file(node, _SENT_BYTES)), loop.time()
-        await asyncio.sleep(IDLE_S)
-        sent = int(await network.read_file(node, _SENT_BYTES)) - before
-        return sent / (loop.time() - began)
-
-    return statistics.mean(await asyncio.gather(*map(of_node, range(len(network.addresses)))))
-
-
-async def run_stage(names: Sequence[str], graphs: Sequence[Graph]) -> dict[tuple[str, str], Result]:
+async def run_stage(
+    names: Sequence[str], graphs: Sequence[Graph], idle_s: float
+) -> dict[tuple[str, str], Result]:
     """Run all trials of these systems; the results are by the names of system and graph."""
     trials = {}
     async with asyncio.TaskGroup() as group:
         for name in names:
             busy = asyncio.Semaphore(SYSTEMS[name].concurrency)
             for graph in graphs:
-                trials[name, graph.name] = group.create_task(run_trial(SYSTEMS[name], graph, busy))
+                trials[name, graph.name] = group.create_task(
+                    run_trial(SYSTEMS[name], graph, busy, idle_s)
+                )
     return {key: trial.result() for key, trial in trials.items()}
 
 
 def print_results(
     names: Sequence[str], graphs: Sequence[Graph], results: Mapping[tuple[str, str], Result]
 ) -> None:
-    """Print a Markdown table of recovery times, and one of idle traffic."""
+    """Print a Markdown table of recovery times, and one of control traffic."""
     has_ratio = {"gossip", RIVAL} <= set(names)
     ratio_title = [f"gossip / {RIVAL}"] if has_ratio else []
-    _print_header("Graph", "Nodes", "Cut links", *names, *ratio_title)
+    print_header("Graph", "Nodes", "Cut links", *names, *ratio_title)
     for graph in graphs:
         times = {name: results[name, graph.name].recovery_s for name in names}
         ratio = [_format_ratio(times["gossip"], times[RIVAL])] if has_ratio else []
-        _print_row(
-            graph.name, graph.nodes, len(graph.cuts), *map(_format_s, times.values()), *ratio
-        )
+        print_row(graph.name, graph.nodes, len(graph.cuts), *map(_format_s, times.values()), *ratio)
 
-    _print_header("Idle B/s per node: healthy, with cuts", *names)
+    print_header("B/s per node: idle; under load; idle with cuts", *names)
     for graph in graphs:
         row = [results[name, graph.name] for name in names]
-        _print_row(graph.name, *(f"{r.healthy_traffic:,.0f}; {r.cut_traffic:,.0f}" for r in row))
+        print_row(graph.name, *map(_format_traffic, row))
+
+
+def _format_traffic(result: Result) -> str:
+    return f"{result.healthy_traffic:,.0f}; {result.loaded_traffic:,.0f}; {result.cut_traffic:,.0f}"
 
 
 def _format_s(seconds: float | None) -> str:
@@ -138,18 +136,23 @@ def _format_ratio(ours_s: float | None, theirs_s: float | None) -> str:
     return "none" if ours_s is None or theirs_s is None else f"{ours_s / theirs_s:.2f}"
 
 
-def _print_header(*titles: str) -> None:
+def print_header(*titles: str) -> None:
     print()
-    _print_row(*titles)
+    print_row(*titles)
     print("|---" * len(titles) + "|")
 
 
-def _print_row(*cells: object) -> None:
+def print_row(*cells: object) -> None:
     print(f"| {' | '.join(map(str, cells))} |")
 
 
-def main(arguments: Sequence[str] = ()) -> None:
+def main(argv: Sequence[str] = ()) -> None:
     """Run the named systems on the named graphs; the default for each is all of them."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="SYSTEM|GRAPH")
+    parser.add_argument("--idle", type=float, default=IDLE_S, metavar="SECONDS")
+    options = parser.parse_args(argv)
+    arguments = options.names
     known = [*SYSTEMS, *(graph.name for graph in GRAPHS)]
     if unknown := [each for each in arguments if each not in known]:
         sys.exit(f"unknown system or graph {unknown[0]!r} (known: {', '.join(known)})")
@@ -162,7 +165,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     results = {}
     for stage in STAGES:
         if chosen := [name for name in stage if name in names]:
-            results |= asyncio.run(run_stage(chosen, graphs))
+            results |= asyncio.run(run_stage(chosen, graphs, options.idle))
             print(f"measured {' and '.join(chosen)}; load {os.getloadavg()[1]:.1f}", flush=True)
     print_results(names, graphs, results)
 

@@ -1,9 +1,10 @@
-"""UDP echoes between all pairs of nodes, and the time from which all of them are answered."""
+"""UDP echoes between pairs of nodes, and the time from which all of them are answered."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import math
 import struct
@@ -24,6 +25,8 @@ TIMEOUT_S: Final = 1.0
 STABLE_S: Final = 5.0
 # Whether the message is a reply, and the number of its echo.
 _MESSAGE: Final = struct.Struct("!?I")
+# With the headers of Ethernet, IP and UDP.
+FRAME_BYTES: Final = 14 + 20 + 8 + _MESSAGE.size
 
 
 class Endpoints(Protocol):
@@ -51,7 +54,9 @@ class _Echo:
 class _Responder(asyncio.DatagramProtocol):
     """Replies to requests, and records the replies that one node receives."""
 
-    def __init__(self, echoes: Sequence[_Echo]) -> None:
+    def __init__(self, echoes: Sequence[_Echo], frames_sent: list[int], node: int) -> None:
+        self._frames_sent = frames_sent
+        self._node = node
         self._echoes = echoes
 
     def connection_made(self, transport: Any) -> None:
@@ -61,6 +66,7 @@ class _Responder(asyncio.DatagramProtocol):
         is_reply, number = _MESSAGE.unpack(data)
         if not is_reply:
             self._transport.sendto(_MESSAGE.pack(True, number), addr)
+            self._frames_sent[self._node] += 1
         elif _now() - self._echoes[number].sent_at <= TIMEOUT_S:
             self._echoes[number].is_answered = True
 
@@ -68,36 +74,52 @@ class _Responder(asyncio.DatagramProtocol):
 class Echoes:
     """The echoes so far.  A reply proves that both directions of a pair deliver."""
 
-    def __init__(self, addresses: Sequence[str]) -> None:
+    def __init__(
+        self, addresses: Sequence[str], pairs: Sequence[tuple[int, int]], period_s: float
+    ) -> None:
         self._addresses = addresses
         self._echoes: list[_Echo] = []
-        self.pairs = list(itertools.combinations(range(len(addresses)), 2))
+        self._period_s = period_s
+        self.pairs = pairs or list(itertools.combinations(range(len(addresses)), 2))
+        # The requests and replies of each node.
+        self.frames_sent = [0] * len(addresses)
 
-    def responder(self) -> asyncio.DatagramProtocol:
+    def responder(self, node: int) -> asyncio.DatagramProtocol:
         """Create the protocol of a node's socket."""
-        return _Responder(self._echoes)
+        return _Responder(self._echoes, self.frames_sent, node)
 
     async def send(self, pair: tuple[int, int], transport: Any) -> None:
         """Send a pair's echoes from the socket of its first node, until cancelled."""
         target = (self._addresses[pair[1]], PORT)
-        await asyncio.sleep(PERIOD_S * self.pairs.index(pair) / len(self.pairs))
+        retry_s = min(RETRY_S, self._period_s)
+        await asyncio.sleep(self._period_s * self.pairs.index(pair) / len(self.pairs))
         while True:
             echo = _Echo(pair, _now())
             transport.sendto(_MESSAGE.pack(False, len(self._echoes)), target)
             self._echoes.append(echo)
-            await asyncio.sleep(RETRY_S)
+            self.frames_sent[pair[0]] += 1
+            await asyncio.sleep(retry_s)
             if echo.is_answered:
-                await asyncio.sleep(PERIOD_S - RETRY_S)
+                await asyncio.sleep(self._period_s - retry_s)
 
-    async def until_stable(self, since: float, limit_s: float) -> float | None:
+    async def until_stable(
+        self, since: float, limit_s: float, stable_s: float = STABLE_S
+    ) -> float | None:
         """Return the seconds from ``since`` until all pairs deliver, or None after ``limit_s``."""
-        while _now() < since + limit_s + STABLE_S + TIMEOUT_S:
-            await asyncio.sleep(PERIOD_S)
+        while _now() < since + limit_s + stable_s + TIMEOUT_S:
+            await asyncio.sleep(RETRY_S)
             decided_until = _now() - TIMEOUT_S
             recovered_at = self._recovered_at(since, decided_until)
-            if recovered_at + STABLE_S <= decided_until:
+            if recovered_at + stable_s <= decided_until:
                 return recovered_at - since
         return None
+
+    def first_loss_at(self, until: float) -> float:
+        """Return when the first lost echo was sent; raise RuntimeError if not before ``until``."""
+        for echo in self._echoes:
+            if not echo.is_answered and echo.sent_at < until:
+                return echo.sent_at
+        raise RuntimeError("no echo was lost; did they use the link that was cut?")
 
     def _recovered_at(self, since: float, until: float) -> float:
         """Return when the last pair sent the first of its answered echoes that no loss follows."""
@@ -110,13 +132,16 @@ class Echoes:
 
 
 @contextlib.asynccontextmanager
-async def running_echoes(network: Endpoints) -> AsyncIterator[Echoes]:
-    """Exchange echoes between all pairs during the block."""
-    echoes = Echoes(network.addresses)
+async def running_echoes(
+    network: Endpoints, pairs: Sequence[tuple[int, int]] = (), period_s: float = PERIOD_S
+) -> AsyncIterator[Echoes]:
+    """Exchange echoes during the block, by default between all pairs."""
+    echoes = Echoes(network.addresses, pairs, period_s)
     async with contextlib.AsyncExitStack() as stack:
         transports = []
         for node in range(len(network.addresses)):
-            transports.append(await network.listen(node, PORT, echoes.responder))
+            responder = functools.partial(echoes.responder, node)
+            transports.append(await network.listen(node, PORT, responder))
             stack.callback(transports[node].close)
         group = await stack.enter_async_context(asyncio.TaskGroup())
         for pair in echoes.pairs:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import podwire
 from podwire.emulator.base.fault_kinds import KINDS
@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 
     from tests.bench.networks.routing.graphs import Graph, Link
 
+# What IP in IP and VXLAN add to a frame.
+_TUNNEL_BYTES: Final = {"gossip": 20, "weave": 50}
+
 
 class PodNetwork:
     """The running cluster.  ``nodes`` have a pod each, and are referred to by their positions."""
@@ -25,7 +28,9 @@ class PodNetwork:
     ) -> None:
         self._cluster = cluster
         self._nodes = nodes
+        self._cuts: list[Any] = []
         self.addresses = addresses
+        self.tunnel_bytes = _TUNNEL_BYTES[cluster._machines.initial_status["network"]]
 
     async def listen(
         self, node: int, port: int, factory: Callable[[], asyncio.DatagramProtocol]
@@ -49,6 +54,13 @@ class PodNetwork:
             far = ",".join(self._name(other) for _, other in own_links)
             faults += await injector.plan(KINDS["cut"], self._name(near), far)
         await injector.add(faults)
+        self._cuts += faults
+
+    async def heal(self) -> None:
+        """Repair all links."""
+        injector = await self._cluster._injector()
+        await injector.heal(self._cuts)
+        self._cuts = []
 
     def _name(self, node: int) -> str:
         return f"node-{self._nodes[node]}"
