@@ -33,8 +33,7 @@ class Advertiser:
         flaps: FlapDamper,
     ) -> None:
         self.report = NO_PROBLEMS
-        # The other nodes count hops until they know this node's metric.
-        self.update_at = -math.inf if policy.measures_latency else math.inf
+        self.update_at = math.inf
         self._policy = policy
         self._graph = graph
         self._links = links

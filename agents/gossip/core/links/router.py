@@ -120,6 +120,8 @@ class Router:
             graph.update(record.name, record)
         if unlinked:
             self._update_missing_links(time.last)
+        # The other nodes count hops while they have a record of this one without its metric.
+        if unlinked or policy.measures_latency:
             self._advertise(time.last)
         if not graph.is_full_mesh:
             self._compute_soon(time.last)
