@@ -16,6 +16,8 @@ core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py`` has 
 - The theme ``rapid`` makes each change before the network has converged after the previous one.
 - Under uniform loss, the expected delivery is that of the shortest paths.
 - Latency causes no detour, except a transient one when a round trip suddenly exceeds 0.6 s.
+- With the metric ``latency``, which a fifth of the cases have, a path is instead the fastest one
+  within 60 s, up to 25 % and 2 ms for each link, and then stays.  ``costs`` is the oracle for that.
 - A relay that does not forward and a link that drops only tunnel packets, the *hidden faults*, are
   avoided within 10 s each.
 - A healthy cluster sends at most 10 % more packets and bytes than version 0.3.0.
@@ -25,4 +27,5 @@ core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py`` has 
 the pods' packets.  ``runner`` applies each step, and ``referee`` has ``route_checks`` and
 ``member_checks`` compare the nodes' tables with the graph, by the step's ``deadlines``.
 ``baseline`` has the measurements of version 0.3.0, and ``pods`` replaces ``network`` by a cluster.
+``zoo`` is a separate command, which measures the round trips on real topologies.
 """

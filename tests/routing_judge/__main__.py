@@ -36,6 +36,7 @@ def _arguments() -> argparse.Namespace:
     add("--nodes", type=int, default=0, help="the size of every cluster (default: 4 to 30)")
     add("--family", choices=FAMILIES, default="", help="the first graph of every case")
     add("--theme", choices=THEMES, default="", help="the kind of changes of every case")
+    add("--metric", choices=("hops", "latency"), default="", help="for the themes that allow both")
     add("--pods", action="store_true", help="run whole clusters with pods, up to a first join")
     add("--jobs", type=int, default=1, help="concurrent cases")
     add("-v", "--verbose", action="count", default=0, help="print all steps; twice: all events")
@@ -46,14 +47,14 @@ def _arguments() -> argparse.Namespace:
 
 
 def _run(args: argparse.Namespace, seed: int) -> Result:
-    case = case_of(seed, args.nodes, args.family, args.theme)
+    case = case_of(seed, args.nodes, args.family, args.theme, args.metric)
     if args.pods:
         return run_case_with_pods(case)
     return run_case(case, is_traced=args.verbose > 1)
 
 
 def _replay_options(args: argparse.Namespace) -> str:
-    values = {name: getattr(args, name) for name in ("nodes", "family", "theme")}
+    values = {name: getattr(args, name) for name in ("nodes", "family", "theme", "metric")}
     options = "".join(f" --{name} {value}" for name, value in values.items() if value)
     return options + (" --pods" if args.pods else "")
 

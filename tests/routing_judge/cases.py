@@ -38,9 +38,13 @@ FAMILY_WEIGHTS = dict.fromkeys(FAMILIES, 1) | {"mesh": 2, "random": 4}
 MAX_LINE = 60
 # All pairs of 30 nodes; larger clusters get a sample.
 MAX_FLOWS = 435
+# The criteria of these themes compare with version 0.3.0 or count hops.
+ONLY_BY_HOPS = ("healthy", "one-death", "uniform-loss")
+# The share of the other themes' cases that route by latency.
+LATENCY_SHARE = 0.22
 
 
-def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "") -> Case:
+def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "", metric: str = "") -> Case:
     """Return the case of a seed; the other arguments replace what the seed would choose."""
     rng = random.Random(f"routing {seed}")
     drawn_nodes = rng.randint(4, 12) if rng.random() < 0.8 else rng.randint(13, 30)
@@ -54,7 +58,25 @@ def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "") -> Cas
         family = "mesh"
     steps = _Generator(rng, nodes, theme).steps(family)
     uses_serf = theme == "healthy" or rng.random() < 0.5
-    return Case(seed, nodes, steps, family, theme, uses_serf)
+    drawn_metric = "latency" if rng.random() < LATENCY_SHARE else "hops"
+    metric = "hops" if theme in ONLY_BY_HOPS else metric or drawn_metric
+    if metric == "latency":
+        steps = (steps[0], _uneven_delays(rng, nodes), *steps[1:])
+    return Case(seed, nodes, steps, family, theme, uses_serf, metric)
+
+
+def _uneven_delays(rng: random.Random, nodes: int) -> Step:
+    """Return a step that delays the links so unevenly that many have a faster detour."""
+    links_by_delay: dict[float, list[Link]] = {}
+    for link in itertools.combinations(range(nodes), 2):
+        delay_s = rng.choice((0.0, 0.002, 0.005, 0.011, 0.025, 0.06))
+        directions = both_ways([link]) if rng.random() < 0.8 else [link]
+        links_by_delay.setdefault(delay_s, []).extend(directions)
+    changes = (
+        Change(Kind.LATENCY, links=tuple(links), value=delay_s)
+        for delay_s, links in sorted(links_by_delay.items())
+    )
+    return Step(tuple(changes))
 
 
 def _weighted(rng: random.Random, weights: dict[str, int]) -> str:

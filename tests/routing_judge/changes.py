@@ -152,6 +152,7 @@ class Case:
     family: str = "mesh"
     theme: str = ""
     uses_serf: bool = True
+    metric: str = "hops"
 
     def __str__(self) -> str:
-        return f"seed {self.seed}: {self.family} of {self.nodes}, {self.theme}"
+        return f"seed {self.seed}: {self.family} of {self.nodes}, {self.theme}, by {self.metric}"

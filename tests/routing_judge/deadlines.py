@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 NEW_HIDDEN_FAULTS = {Kind.STOP_FORWARDING, Kind.DROP_TUNNEL}
 ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL}
+# After these, nodes that route by latency have round trips to measure.
+NEW_ROUND_TRIPS = {Kind.LATENCY, Kind.HEAL, Kind.JOIN, Kind.RESTART}
 # How long a correct network is watched: briefly, or long enough to see it flap.
 WATCH_S = 5.0
 FLAP_WATCH_S = 30.0
@@ -25,7 +27,8 @@ FLAPPING_S = 60.0
 class Deadlines:
     """The deadlines of the current step, as absolute times."""
 
-    def __init__(self, graph: Graph) -> None:
+    def __init__(self, graph: Graph, *, uses_latency: bool = False) -> None:
+        self.uses_latency = uses_latency
         self._graph = graph
         self._step: Step | None = None
         self.began_at = 0.0
@@ -59,7 +62,12 @@ class Deadlines:
             self._recovered_at += limits.grace_s(graph.size) if step.changes else 0.0
         elif kinds & ENDED_HIDDEN_FAULTS:
             self._recovered_at = max(self._recovered_at, now + limits.HIDDEN_FAULT_S)
-        if graph.loss or kinds & {Kind.LOSS, Kind.UNIFORM_LOSS, *ENDED_HIDDEN_FAULTS}:
+        has_new_costs = self.uses_latency and kinds & NEW_ROUND_TRIPS
+        if (
+            has_new_costs
+            or graph.loss
+            or kinds & {Kind.LOSS, Kind.UNIFORM_LOSS, *ENDED_HIDDEN_FAULTS}
+        ):
             self._measured_at = now + limits.measuring_s(graph.size)
         if self._repairs_relapsed_link(now) or Kind.FLAP in kinds:
             self._measured_at = max(self._measured_at, now + limits.FLAP_RETURN_S)
@@ -67,7 +75,8 @@ class Deadlines:
         is_new_loss = Kind.LOSS in kinds and bool(graph.loss)
         may_flap = is_new_loss or kinds & {Kind.LATENCY, *NEW_HIDDEN_FAULTS}
         self.watch_s = FLAP_WATCH_S if may_flap else WATCH_S
-        end = (self._measured_at if is_new_loss else self._recovered_at) + self.watch_s
+        awaits_measuring = is_new_loss or (self.uses_latency and Kind.LATENCY in kinds)
+        end = (self._measured_at if awaits_measuring else self._recovered_at) + self.watch_s
         if graph.uniform_loss:
             end = now + UNIFORM_LOSS_S
         elif graph.flaps:
@@ -99,6 +108,7 @@ class Deadlines:
         graph = self._graph
         return (
             step.kinds == {Kind.LATENCY}
+            and not self.uses_latency
             and not graph.hidden_faults
             and not graph.loss
             and all(
@@ -111,6 +121,8 @@ class Deadlines:
         graph = self._graph
         if is_first:
             return "a start with cuts" if step.changes else ""
+        if self.uses_latency:
+            return "a change with the metric latency"
         if graph.loss:
             return "a change with lossy links"
         if self._measured_at > self.began_at:

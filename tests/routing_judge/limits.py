@@ -31,6 +31,9 @@ FLAP_MEMORY_S = 17.0
 FLAP_RETURN_S = 30.0
 # A round trip up to this long never causes a detour.
 HARMLESS_ROUND_TRIP_S = 0.6
+# With the metric latency: a path's round trip as a multiple of the best, and a margin beyond that.
+MAX_LATENCY_STRETCH = 1.25
+ROUNDING_EACH_LINK_S = 0.002
 # Under uniform loss: the expected delivery, as a share of that on the shortest paths.
 MIN_UNIFORM_DELIVERY = 0.98
 # A healthy cluster's control traffic, as a multiple of that of version 0.3.0.

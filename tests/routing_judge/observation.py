@@ -46,3 +46,14 @@ class Observed(Protocol):
 
     @property
     def hosts(self) -> Mapping[int, NodeState]: ...
+
+
+def follow_routes(network: Observed, source: int, target: int) -> list[int]:
+    """Return the nodes that a packet visits; [] if it lacks a route, loops or meets a cut."""
+    path = [source]
+    while (here := path[-1]) != target:
+        hop = network.hosts[here].routes.get(target)
+        if hop is None or hop in path or (here, hop) in network.graph.cuts:
+            return []
+        path.append(hop)
+    return path

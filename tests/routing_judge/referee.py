@@ -27,7 +27,7 @@ class Referee:
     def __init__(self, network: Observed, result: Result) -> None:
         self._network = network
         self._result = result
-        self.deadlines = Deadlines(network.graph)
+        self.deadlines = Deadlines(network.graph, uses_latency=result.case.metric == "latency")
         self.members = MemberChecks(network, self.deadlines, result)
         self._flows: list[Flow] = []
         self._link_updates_before = 0

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from tests.routing_judge import limits
+from tests.routing_judge.costs import FastestPaths
 from tests.routing_judge.graph import Paths, Use, undirected
 
 if TYPE_CHECKING:
@@ -66,6 +67,7 @@ class RouteChecks:
         self._deadlines = deadlines
         self._result = result
         usable, clean = Paths(self._graph, Use.PODS), Paths(self._graph, Use.PODS_WITHOUT_LOSS)
+        self._fastest = FastestPaths(self._graph) if deadlines.uses_latency else None
         self._watched = []
         for flow in flows:
             hops = usable.distances(flow.source).get(flow.target)
@@ -137,7 +139,7 @@ class RouteChecks:
             result.samples[f"delivery after {deadlines.category}, s"].append(delivered_s)
             result.samples[f"best paths after {deadlines.category}, s"].append(correct_s)
         stretches = [(len(each.path) - 1) / each.hops for each in self._watched if each.travelled]
-        if stretches:
+        if stretches and self._fastest is None:
             result.samples["stretch of a step's worst path"].append(max(stretches))
 
     def _add_uptimes(self) -> None:
@@ -210,6 +212,8 @@ class RouteChecks:
                 watched.undelivered_since = now
         if path != watched.path and watched.path and now > self._stable_at:
             self._result.counts["path changes after the deadline"] += 1
+            if self._fastest is not None and not (self._graph.loss or self._graph.flaps):
+                self._fail("unsteady", watched, f"{_text(watched.path)} becomes {_text(path)}")
         if watched.defect is None:
             watched.defect_since = now
         watched.path, watched.defect = path, defect
@@ -226,10 +230,20 @@ class RouteChecks:
             if lossy is not None:
                 return Defect("lossy-path", f"{_text(path)} uses {_text([*lossy])}")
         # If every path is lossy, a longer one may be the better one.
-        if watched.has_clean_path and len(path) - 1 > watched.hops:
-            return Defect("not-shortest", f"{_text(path)} instead of {watched.hops} hops")
+        if watched.has_clean_path and (defect := self._judge_cost(watched, path)):
+            return defect
         if back and back != path[::-1]:
             return Defect("asymmetric", f"{_text(path)}, but back {_text(back)}")
+        return None
+
+    def _judge_cost(self, watched: _Watched, path: list[int]) -> Defect | None:
+        """Compare a path with the best one by the case's metric."""
+        if self._fastest is None:
+            if len(path) - 1 > watched.hops:
+                return Defect("not-shortest", f"{_text(path)} instead of {watched.hops} hops")
+        elif not self._fastest.is_fast_enough(path):
+            best = self._fastest.best(path[0], path[-1])
+            return Defect("not-fastest", f"{_text(path)} instead of {_text(best)}")
         return None
 
     def _track_flapping(self, watched: _Watched, lossy: tuple[int, int] | None, now: float) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.gossip.core.member import GONE
+from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.tags import parse_tags
 from tests.routing_judge import baseline, limits
 from tests.routing_judge.changes import Kind
@@ -29,6 +30,7 @@ def run_case(case: Case, *, is_traced: bool = False, **options: Any) -> Result:
     With ``is_traced``, the result's log has each link update and each change of a member's state.
     """
     result = Result(case)
+    options.setdefault("settings", GossipSettings(metric=case.metric))
     with result.recording():
         network = Network(Graph(case.nodes), case.seed, uses_serf=case.uses_serf, **options)
         _Run(network, result, is_traced).run()

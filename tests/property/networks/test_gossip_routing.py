@@ -29,9 +29,9 @@ FLAP = Change(Kind.FLAP, links=both_ways([(0, 1)]), flap=Flap(2.0, 1.0))
 TUNNEL_DROP = Change(Kind.DROP_TUNNEL, links=((1, 0),))
 
 
-def assert_passes(seed: int, nodes: int, family: str, theme: str) -> None:
-    result = run_case(case_of(seed, nodes, family, theme))
-    options = f" --nodes {nodes} --family {family} --theme {theme}"
+def assert_passes(seed: int, nodes: int, family: str, theme: str, metric: str = "hops") -> None:
+    result = run_case(case_of(seed, nodes, family, theme, metric))
+    options = f" --nodes {nodes} --family {family} --theme {theme} --metric {metric}"
     assert not result.failures, describe(result, options, with_log=True)
 
 
@@ -55,10 +55,20 @@ def test_a_flapping_link_is_avoided_until_it_is_stable(flap: Flap) -> None:
     assert not violated(FLAP._replace(flap=flap), FLAP._replace(flap=None))
 
 
-def violated(*changes: Change, theme: str = "", **options: Any) -> set[str]:
+@pytest.mark.slow
+def test_the_metric_latency_keeps_the_fastest_paths_while_links_change() -> None:
+    assert_passes(0, 5, "mesh", "links", "latency")
+
+
+def test_the_judge_fails_a_slow_path_with_the_metric_latency() -> None:
+    delay = Change(Kind.LATENCY, links=((0, 1),), value=0.01)
+    assert violated(delay, metric="latency", settings=GossipSettings()) == {"not-fastest"}
+
+
+def violated(*changes: Change, theme: str = "", metric: str = "hops", **options: Any) -> set[str]:
     """Return the criteria that four nodes violate, with echoes between the first two."""
     steps = (Step(flows=(Flow(0, 1),)), *(Step((change,)) for change in changes))
-    return run_case(Case(0, 4, steps, theme=theme), **options).criteria
+    return run_case(Case(0, 4, steps, theme=theme, metric=metric), **options).criteria
 
 
 @pytest.mark.parametrize(
@@ -76,7 +86,9 @@ def test_the_judge_fails_plain_memberlist(change: Change, criterion: str) -> Non
 
 
 def test_the_judge_finds_the_false_failures_of_plain_memberlist_in_a_line() -> None:
-    result = run_case(case_of(0, 10, "line", "links"), settings=GossipSettings(extensions=False))
+    result = run_case(
+        case_of(0, 10, "line", "links", "hops"), settings=GossipSettings(extensions=False)
+    )
     assert {"false-failure", "still-failed"} <= result.criteria
 
 

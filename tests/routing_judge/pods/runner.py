@@ -31,7 +31,9 @@ def run_case_with_pods(case: Case, **cluster_options: Any) -> Result:
     """Run and judge a case up to its first join, which virtual time does not support."""
     steps = tuple(itertools.takewhile(lambda step: Kind.JOIN not in step.kinds, case.steps))
     result = Result(replace(case, steps=steps))
-    options = {"nodes": case.nodes, "network": "gossip", "dns": False, **cluster_options}
+    file = {"network": {"type": "gossip", "metric": case.metric}}
+    options = {"nodes": case.nodes, "file": file, "control_traffic": "host", "dns": False}
+    options |= cluster_options
 
     async def main() -> None:
         async with podwire.Cluster(time="virtual", **options) as cluster:
