@@ -151,7 +151,8 @@ class Membership:
             first_at=probe_at,
         )
         self._time = RunningTime(now)
-        self._router = self._start_router(unlinked) if routes and settings.extensions else None
+        self.unlinked = unlinked
+        self._router = self._start_router() if routes and settings.extensions else None
         # The missed time that has not yet affected the health.
         self._missed_s = 0.0
         self._gossip_at = now
@@ -163,7 +164,7 @@ class Membership:
         self._has_asked_all = False
         self._joiner = None if node_seeds is None else self._new_joiner(node_seeds, now)
 
-    def _start_router(self, unlinked: frozenset[str]) -> Router:
+    def _start_router(self) -> Router:
         router = Router(
             self._table,
             self._prober,
@@ -173,7 +174,7 @@ class Membership:
             time=self._time,
             events=self._events,
             rng=self._rng,
-            unlinked=unlinked,
+            unlinked=self.unlinked,
         )
         self._selection.links = router.knowledge
         return router

@@ -163,6 +163,8 @@ def _detour(membership: Membership, name: str) -> str:
 
 def _why_avoided(membership: Membership, name: str) -> str:
     """Return why packets avoid the direct link to a node, whichever end reports it."""
+    if name in membership.unlinked:
+        return "the topology has no direct link"
     if _is_shortcut(membership, name):
         return f"that is {membership.fastest_paths[name]}"
     own, peer = membership.own, membership.member(name)

@@ -31,6 +31,8 @@ async def test_the_first_ping_arrives_after_a_start_and_after_a_node_returns() -
         await create_pod(cluster, "first", 0)
         await create_pod(cluster, "last", 3)
         await assert_first_pings_arrive(cluster, "first", "last")
+        log = await cluster.exec("node-0", "journalctl", "-u", "gossip")
+        assert "through node-1 and node-2; the topology has no direct link" in log.stdout
 
         await cluster.remove_node("node-3")
         await cluster.add_node()
