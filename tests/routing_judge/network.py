@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
+from podwire.agents.gossip.core.links.traffic import ReadingPace
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.membership import PORT, Membership
 from podwire.agents.gossip.core.messages import PLAIN_VERSIONS, SERF_VERSIONS
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
 LATENCY_S = 0.0005
 TTL = 64
 # The daemon reads the tunnel's counters often while it sends pod packets, and shortly afterwards.
-BUSY_CHECK_S = 0.2
 BUSY_S = 2.0
 IDLE_CHECK_S = 1.0
 # Linux's first retransmission timeouts, and the daemon's limit for a whole exchange.
@@ -148,7 +148,7 @@ class Network:
         )
         host = self.hosts[number] = Host(number, member, self.now)
         self.later(0.0, self._drain, host)
-        self.later(self.rng.random() * IDLE_CHECK_S, self._check_traffic, host)
+        self.later(self.rng.random() * IDLE_CHECK_S, self._check_traffic, host, ReadingPace())
 
     def _drain(self, host: Host) -> None:
         """Handle a member's events, datagrams and timer after an input."""
@@ -184,12 +184,13 @@ class Network:
             host.member.handle_timer(now=self.now)
             self._drain(host)
 
-    def _check_traffic(self, host: Host) -> None:
+    def _check_traffic(self, host: Host, pace: ReadingPace) -> None:
         if host.is_running:
             host.member.observe_traffic(host.counters(), now=self.now)
             self._drain(host)
             is_busy = self.now - host.last_sent_at < BUSY_S
-            self.later(BUSY_CHECK_S if is_busy else IDLE_CHECK_S, self._check_traffic, host)
+            pause_s = pace.next_pause_s(sum(host.sent.values()), self.now)
+            self.later(pause_s if is_busy else IDLE_CHECK_S, self._check_traffic, host, pace)
 
     # -- packets -----------------------------------------------------------------------------------
 

@@ -50,7 +50,7 @@ class Ping(NamedTuple):
     ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
     same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
     ``digest`` summarizes the sender's link-state graph.  ``is_alarm`` asks the receiver to test all
-    of its links.
+    of its links.  With ``via``, a ``requester`` is the sender, which hears nothing from ``node``.
     """
 
     seq: int

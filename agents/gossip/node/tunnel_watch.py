@@ -11,6 +11,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.links.counters import CorrectedCounters, Reading
+from podwire.agents.gossip.core.links.traffic import ReadingPace
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.wire import ip, udp
@@ -25,9 +26,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.aio.stack import StackNetwork
 
-# How often the counters are read while pods send, and for how long after the last packet: programs
-# that talk to each other often pause for a second.
-CHECK_S: Final = 0.2
+# The counters are read often until this long after the last packet: programs that talk to each
+# other often pause for a second.
 BUSY_S: Final = 2.0
 # Otherwise they are read when a probe wakes the process, but at least this often.
 MAX_CHECK_S: Final = 1.0
@@ -61,6 +61,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._counters = {family: CorrectedCounters() for family in tunnels}
         self._sent = dict.fromkeys(tunnels, 0)
         self._busy_until = dict.fromkeys(tunnels, 0.0)
+        self._pace = ReadingPace()
         self._timer: asyncio.TimerHandle | None = None
 
     async def run(self, network: StackNetwork) -> None:
@@ -96,7 +97,8 @@ class TunnelWatch(asyncio.DatagramProtocol):
             self._timer = None
         is_busy = now < max(self._busy_until.values())
         if is_busy or not self._is_woken_often:
-            self._timer = self._loop.call_later(CHECK_S if is_busy else MAX_CHECK_S, self._recheck)
+            pause_s = self._pace.next_pause_s(sum(self._sent.values()), now)
+            self._timer = self._loop.call_later(pause_s if is_busy else MAX_CHECK_S, self._recheck)
 
     def _recheck(self) -> None:
         self._timer = None

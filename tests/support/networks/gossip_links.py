@@ -11,7 +11,6 @@ import random
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from podwire.agents.gossip.core.links.flaps import FlapDamper
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.monitor import LinkMonitor
@@ -20,10 +19,17 @@ from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 from tests.support.networks.gossip_values import LAN, drain, node
 
 if TYPE_CHECKING:
-    from podwire.agents.gossip.core.links.link import Route
+    from podwire.agents.gossip.core.links.link import Link, Route
     from podwire.agents.gossip.core.streams import MemberRecord
 
 ROUND_TRIP_S = 0.001
+UP, LOSSY, DOWN = "up", "lossy", "down"
+
+
+def state_of(link: Link) -> str:
+    if not link.is_up:
+        return DOWN
+    return LOSSY if link.estimate.cost.is_lossy else UP
 
 
 def graph_of(size: int, *records: MemberRecord, own: int = 1) -> Graph:
@@ -50,6 +56,7 @@ class Neighborhood:
 
         self.pings: list[tuple[float, Route]] = []
         self.notified: list[Route] = []
+        self.notices: list[tuple[float, Route]] = []
         self.answered: set[int] = set()
         self.overdue: dict[int, float] = {}
         self.recovered: list[int] = []
@@ -68,7 +75,6 @@ class Neighborhood:
             notify_relay=self.notified.append,
             interval_s=1.0,
         )
-        self.flaps = FlapDamper(self.graph, self.pinger, self.policy, self.links)
         self._acks: list[tuple[float, int]] = []
         self._counts: Counter[int] = Counter()
 
@@ -88,11 +94,15 @@ class Neighborhood:
         """Run until the link to a neighbor has just been found lossy."""
         self.lossy.add(neighbor)
         self.links.measure(neighbor, self.now)
-        for _ in range(300):
+        for _ in range(500):
             self.run(0.01)
             if neighbor in self.links.lossy:
                 return
         raise AssertionError(f"the link to {neighbor} is not lossy")
+
+    def advertised(self, quality: str) -> set[int]:
+        """Return the neighbors whose cost is "lossy", "flapping" or "slow"."""
+        return {peer for peer, cost in self.links.costs().items() if getattr(cost, f"is_{quality}")}
 
     def pinged(self) -> list[int]:
         """Return the targets of the pings since the last call."""
@@ -106,7 +116,7 @@ class Neighborhood:
 
     def run(self, seconds: float) -> None:
         end = self.now + seconds
-        parts = (self.links, self.tunnels, self.flaps, self.pinger)
+        parts = (self.links, self.tunnels, self.pinger)
         while True:
             ack_at = self._acks[0][0] if self._acks else math.inf
             timer_at = min(part.get_timer() for part in parts)
@@ -135,14 +145,10 @@ class Neighborhood:
     def link_overdue(self, address: int, now: float) -> None:
         self.overdue.setdefault(address, now)
 
-    def link_faltered(self, address: int, now: float) -> None:
-        self.flaps.link_faltered(address, now)
-
-    def link_failed(self, address: int, now: float) -> None:
-        self.flaps.link_failed(address, now)
+    def send_notice(self, route: Route) -> None:
+        self.notices.append((round(self.now, 6), route))
 
     def link_recovered(self, address: int, now: float) -> None:
-        self.flaps.link_recovered(address, now)
         self.recovered.append(address)
 
     def is_accused_by_others(self, address: int) -> bool:

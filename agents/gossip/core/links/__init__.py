@@ -1,23 +1,41 @@
 """Routing around links that do not work: link state by exception.
 
-Every node assumes a full mesh, and advertises only its exceptions.  A healthy cluster therefore
-sends and computes nothing for routing.  docs/gossip.md explains the protocol.
+Every node assumes a full mesh of ordinary links, and advertises only its exceptions.  Nodes are
+identified by their member addresses here, because those fit into a bitmap.
 
-- ``traffic`` notices neighbors that receive pod packets and send none back, from
-  ``counters``.
-- ``link`` decides from pings whether one link is up, lossy or down, and ``round_trip`` how long
-  to wait for them; ``pinger`` sends them.
-- ``monitor`` chooses the links to test, ``survey`` compares their loss, and ``tunnels`` tests the
-  tunnels and the relays that carry traffic.
-- ``alarm`` makes all nodes test their links at the same time after a large failure.
-- ``flaps`` remembers the links that keep failing, and ``outages`` finds their short failures.
-- ``advertiser`` collects the exceptions, and ``report`` is their format, a serf tag.
-- ``flooding`` brings each update to every node, where random gossip would miss some, and
-  ``digests`` finds the nodes that missed one anyway.  ``merges`` ends a partition.
-- ``graph`` holds the reports of all nodes, and ``paths`` computes the shortest paths in it.
-- ``earlier_release`` finds relays to nodes that advertise nothing.
-- ``knowledge`` keeps SWIM from probing broken links, and ``accusations`` corrects its verdicts.
-- ``router`` connects these parts with each other and with the membership protocol.
+**States.**  A link is up or down (``link``).  One that the topology lacks is always down.
 
-Nodes are identified by their member addresses here, because those fit into a bitmap.
+**Evidence.**  A hint only starts a test (``monitor``, ``pinger``).  Hints are a missed probe, pod
+packets without a response (``traffic``, ``counters``), another node's report, and the failure of
+other links (``alarm``).  The test's pings decide:
+
+- *Down* after a timeout without an ack.  Half of that is enough if the two ends can talk through a
+  third node and neither hears the other, which no stall or moderate delay explains (``witness``).
+- *Up* after several acks in a row (``retests``).
+
+``tunnels`` applies the same test to the tunnels and the relays that carry pod packets.
+
+**Cost.**  The fate of every ping goes to the link's ``estimator``, which keeps three values, and
+quantizes them with hysteresis into one ``Cost``:
+
+- the *round trip*, whose recent peak also extends the timeout (``round_trip``);
+- the *loss*, a moving average, which makes the link lossy;
+- a *penalty* for an outage, which runs out.  Another outage before then makes the link flapping.
+
+While an estimate is uncertain, the ``sampler`` sends further pings, from one budget for each node.
+
+**Paths.**  ``advertiser`` puts the exceptions into a serf tag (``report``).  ``flooding`` brings it
+to every node, ``digests`` finds those that missed it, and ``merges`` ends a partition.  ``graph``
+holds all reports, and ``paths`` computes the cheapest paths.  ``earlier_release`` finds relays to
+nodes that advertise nothing.  ``router`` connects all this with SWIM: ``knowledge`` keeps its
+probes off broken links, and ``accusations`` corrects its verdicts.
+
+**Invariants.**
+
+1. A healthy, idle mesh sends and computes nothing for routing, unless paths follow latency.
+2. A late ack is an ack: delay is never counted as loss or as an outage.
+3. The death of a few nodes is SWIM's news, and causes no link report.
+4. Loss is advertised only beside a clean link, because a detour would multiply uniform loss.
+5. A cost never disconnects: a link that is up serves if there is no better path.
+6. Nodes with the same reports choose the same paths, in both directions.
 """

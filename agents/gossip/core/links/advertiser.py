@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report
 
 if TYPE_CHECKING:
-    from podwire.agents.gossip.core.links.flaps import FlapDamper
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
@@ -18,19 +17,14 @@ if TYPE_CHECKING:
 PAUSE_S: Final = 0.2
 PAUSE_EACH_NODE_S: Final = 0.005
 # Links that fail or recover together are advertised together, if they do so within this time.
-COLLECT_S: Final = 0.05
+COLLECT_S: Final = 0.005
 
 
 class Advertiser:
     """``report`` is what this node advertises, and ``update_at`` is when ``update`` is due."""
 
     def __init__(
-        self,
-        graph: Graph,
-        policy: LinkPolicy,
-        links: LinkMonitor,
-        tunnels: TunnelMonitor,
-        flaps: FlapDamper,
+        self, graph: Graph, policy: LinkPolicy, links: LinkMonitor, tunnels: TunnelMonitor
     ) -> None:
         self.report = NO_PROBLEMS
         self.update_at = math.inf
@@ -38,18 +32,17 @@ class Advertiser:
         self._graph = graph
         self._links = links
         self._tunnels = tunnels
-        self._flaps = flaps
         self._changed_at = -math.inf
 
     @property
     def has_changes(self) -> bool:
         """True if the tests have results that ``collect_changes`` has not seen yet."""
-        return self._links.has_changes or self._tunnels.has_changes or self._flaps.has_changes
+        return self._links.has_changes or self._tunnels.has_changes
 
     def collect_changes(self, now: float) -> None:
         """Schedule an update if the tests have new results."""
         if self.has_changes:
-            self._links.has_changes = self._tunnels.has_changes = self._flaps.has_changes = False
+            self._links.has_changes = self._tunnels.has_changes = False
             pause_s = PAUSE_S + PAUSE_EACH_NODE_S * len(self._graph.nodes)
             self.update_at = min(self.update_at, max(now + COLLECT_S, self._changed_at + pause_s))
 
@@ -65,10 +58,11 @@ class Advertiser:
         tunnels.drop_meaningless_tests()
         down = links.down_links()
         no_tunnel = tunnels.without_tunnel() - down
-        flapping = self._flaps.flapping_links() - down - no_tunnel
-        lossy = (links.lossy_links() - down - no_tunnel) | flapping
+        costs = links.costs().items()
+        flapping = frozenset(peer for peer, cost in costs if cost.is_flapping) - down - no_tunnel
+        lossy = flapping | ({peer for peer, cost in costs if cost.is_lossy} - down - no_tunnel)
         no_forwarding = tunnels.not_forwarding() - down - no_tunnel - lossy
-        slow = frozenset(links.very_slow) - down
+        slow = frozenset(peer for peer, cost in costs if cost.is_slow) - down
         report = Report(
             down, lossy, no_tunnel, no_forwarding, slow, flapping, self._round_trips(down)
         )

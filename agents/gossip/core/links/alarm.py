@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 # The share of the other nodes that must be silent.
 SILENT_SHARE: Final = 0.4
-# The acks of a sweep get the time of one retry, and longer in a large cluster.
+# The acks of a sweep get half the time of a retry, and longer in a large cluster.
 WAIT_EACH_NODE_S: Final = 0.002
 # A node takes part in one alarm in this time, which exceeds the longest round trip.
 HOLD_DOWN_S: Final = 15.0
@@ -55,7 +55,7 @@ class Alarm:
         swept_at, policy = self._links.swept_at, self._policy
         if swept_at <= self._counted_at:
             return math.inf
-        wait_s = policy.retry_s + WAIT_EACH_NODE_S * len(self._graph.nodes)
+        wait_s = policy.quick_s + WAIT_EACH_NODE_S * len(self._graph.nodes)
         return swept_at + wait_s * policy.patience
 
     def handle_timer(self, now: float) -> None:

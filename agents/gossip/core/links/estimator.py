@@ -1,17 +1,171 @@
-"""Estimates the quality of one link, and reduces it to a cost."""
+"""Estimates the round trip, the loss and the stability of one link, and reduces them to a cost.
+
+The lost pings between two acks are one *gap*, however many they are.  A long gap after a series of
+acks is an outage, unless the link is lossy.  Any other gap is random loss.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.links.link import LinkPolicy
+
+# The weight of one ack in the average loss.  A link is lossy above the first limit, which takes
+# four gaps in quick succession, and clean below the second, which takes 24 acks after one gap.
+WEIGHT: Final = 1 / 32
+LOSSY: Final = 0.11
+CLEAN: Final = 0.015
+# These acks in a row also prove a link clean; with 20 % loss, one attempt in 650,000 passes.
+CLEAN_STREAK: Final = 60
+# Loss is forgotten after this long without a gap, and a penalty after an outage of this length.
+MEMORY_S: Final = 30.0
+# At any rate of random loss, at most one ping in 4,000 begins so many acks and then such a gap.
+STEADY_STREAK: Final = 4
+OUTAGE_GAP: Final = 10
+# The penalty for a first outage: long enough to catch a link that works for 10 s at a time.
+PROBATION_S: Final = 12.0
+# Queues only add delay, so a link's latency is the shortest of this many round trips.
+ROUND_TRIPS: Final = 5
+# The cost ignores changes of the latency below this time, and below this share.
+LATENCY_STEP_MS: Final = 1.5
+LATENCY_STEP: Final = 0.1
+# A round trip of this many timeouts takes a large share of the time to refute a suspicion.
+SLOW_TIMEOUTS: Final = 1.5
 
 
 class Cost(NamedTuple):
     """What it costs to use a link that is up; the default is that of an ordinary link.
 
-    ``round_trip_ms`` is 0 unless paths follow latency.  A flapping link is also lossy.
+    ``round_trip_ms`` is 0 unless paths follow latency.
     """
 
     round_trip_ms: int = 0
     is_lossy: bool = False
     is_flapping: bool = False
     is_slow: bool = False
+
+
+class Estimator:
+    """The quality of one link.  ``loss`` is the share of round trips that fail."""
+
+    def __init__(self, policy: LinkPolicy) -> None:
+        self.cost = Cost()
+        self.loss = 0.0
+        # The acks since the last gap, and the longest gap since the link was last clean.
+        self.streak = 0
+        self.longest_gap_s = 0.0
+        self.lost_at = -math.inf
+        # The link is watched for short outages during the probation that ends at this time.
+        self.probation_until = -math.inf
+        self._penalty_until = self._doubted_at = -math.inf
+        self._round_trips_ms: list[float] = []
+        self._policy = policy
+
+    # -- round trip --------------------------------------------------------------------------------
+
+    def add_round_trip(self, seconds: float, peak_s: float) -> None:
+        """Take the round trip of an ack, and the longest recent one."""
+        if self._policy.is_host_busy:
+            return
+        limit_s = SLOW_TIMEOUTS * self._policy.timeout_s / (2 if self.cost.is_slow else 1)
+        self.cost = self.cost._replace(is_slow=peak_s > limit_s)
+        if not self._policy.measures_latency:
+            return
+        recent = self._round_trips_ms = [*self._round_trips_ms, 1000 * seconds][-ROUND_TRIPS:]
+        shortest_ms = min(recent)
+        exceeds_jitter = abs(shortest_ms - self.cost.round_trip_ms) > max(recent) - shortest_ms
+        if len(recent) == ROUND_TRIPS and exceeds_jitter and self._differs(shortest_ms):
+            rounded_ms = round(shortest_ms) if shortest_ms > LATENCY_STEP_MS else 0
+            self.cost = self.cost._replace(round_trip_ms=rounded_ms)
+
+    @property
+    def is_latency_uncertain(self) -> bool:
+        """True if there are too few round trips, or the last one contradicts the cost."""
+        return len(self._round_trips_ms) < ROUND_TRIPS or self._differs(self._round_trips_ms[-1])
+
+    def _differs(self, round_trip_ms: float) -> bool:
+        known_ms = self.cost.round_trip_ms
+        return abs(round_trip_ms - known_ms) > max(LATENCY_STEP_MS, LATENCY_STEP * known_ms)
+
+    # -- loss --------------------------------------------------------------------------------------
+
+    def add_ack(self) -> None:
+        """Count an ack, in the order of the pings."""
+        self.streak += 1
+        self.loss *= 1 - WEIGHT
+        if 0 < self.loss < CLEAN or (self.cost.is_lossy and self.streak >= CLEAN_STREAK):
+            self._forget_loss()
+
+    def add_gap(self, pings: int, seconds: float, now: float) -> None:
+        """Count the lost pings before an ack."""
+        if pings >= OUTAGE_GAP and self.streak >= STEADY_STREAK and not self.cost.is_lossy:
+            self.add_outage(now - seconds, now)
+        else:
+            self.loss += WEIGHT
+            self.longest_gap_s = max(self.longest_gap_s, seconds)
+            self.lost_at = self._doubted_at = now
+            if self.loss >= LOSSY:
+                self.assume_lossy()
+            self.start_probation(now)
+            if pings > 1:
+                # Without a volley, this may have been a first outage.
+                self._penalty_until = self.probation_until
+        self.streak = 0
+
+    def doubt(self, now: float) -> None:
+        """Take note of a lost packet that was none of the link's own pings."""
+        self.loss = max(self.loss, WEIGHT)
+        self._doubted_at = now
+        self.start_probation(now)
+
+    def assume_lossy(self) -> None:
+        """Rate the link as lossy until acks prove it clean."""
+        self.loss = max(self.loss, LOSSY)
+        self.cost = self.cost._replace(is_lossy=True)
+
+    @property
+    def is_loss_uncertain(self) -> bool:
+        """True between the limits, and if a lossy link does better than its loss suggests."""
+        if self.cost.is_lossy:
+            return self.streak * max(self.loss, LOSSY) > 1
+        return self.loss > 0
+
+    def _forget_loss(self) -> None:
+        self.loss = self.longest_gap_s = 0.0
+        self.cost = self.cost._replace(is_lossy=False)
+
+    # -- penalty -----------------------------------------------------------------------------------
+
+    def start_probation(self, now: float) -> None:
+        """Have the link watched for outages that are too short to take it down."""
+        self.probation_until = max(self.probation_until, now + PROBATION_S)
+
+    def add_outage(self, began_at: float, now: float) -> None:
+        """Count an outage that has ended."""
+        if not self._policy.hold_down_s:
+            return
+        is_repeated = self.cost.is_flapping or began_at < self._penalty_until
+        penalty_s = self._policy.hold_down_s if is_repeated else PROBATION_S
+        self._penalty_until = self.probation_until = now + penalty_s
+        self.cost = self.cost._replace(is_flapping=is_repeated)
+
+    def forget_outages(self) -> None:
+        """End the penalty and the probation."""
+        self._penalty_until = self.probation_until = -math.inf
+        self.cost = self.cost._replace(is_flapping=False)
+
+    # -- time --------------------------------------------------------------------------------------
+
+    @property
+    def has_history(self) -> bool:
+        """True while ``expire`` has something to forget."""
+        return self.loss > 0 or self.probation_until > -math.inf
+
+    def expire(self, now: float) -> None:
+        """Forget the evidence that has become too old."""
+        if now >= self._doubted_at + MEMORY_S:
+            self._forget_loss()
+        if now >= self.probation_until:
+            self.forget_outages()

@@ -1,25 +1,17 @@
-"""Decides from pings whether one link is up, lossy or down.
+"""Decides from pings whether one link is up or down, and passes their fates to its estimator.
 
-A link is pinged only on request, and then for as long as its state is in doubt:
-
-- **Silence.**  Unanswered pings are repeated.  If none is answered within the timeout, the link is
-  down.  It is up again after several answers in a row.
-- **Loss.**  Unanswered pings between two answered ones are a gap, however many they are, so a short
-  outage does not look like loss.  After a gap the link is measured: each further gap raises a
-  score, and each answer lowers it a little.  The link becomes lossy at the upper bound of the
-  score, and the measurement ends at the lower one.  A lossy link must answer many pings in a row to
-  be up again, which keeps routes from flapping.
-- **Latency.**  A late answer is an answer.  It extends the timeout, so a slow link is up.
+A link is pinged only on request.  Unanswered pings are repeated, and if none is answered within the
+timeout, the link is down.  It is up again after several answers in a row.  Known latency and known
+loss both extend the timeout.
 """
 
 from __future__ import annotations
 
-import enum
 import math
-from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.gossip.core.links.estimator import OUTAGE_GAP, STEADY_STREAK, Estimator
 from podwire.agents.gossip.core.links.round_trip import RoundTrip
 
 if TYPE_CHECKING:
@@ -28,34 +20,21 @@ if TYPE_CHECKING:
 # A link's timeout is somewhat longer than a probe's, but long enough for a busy host.
 TIMEOUT_FACTOR: Final = 1.3
 MIN_TIMEOUT_S: Final = 0.26
-# The repetitions of an unanswered ping within the timeout, and the pings of a measurement.
+# The repetitions of an unanswered ping within the timeout.
 RETRIES: Final = 6.5
-MEASURING_PINGS: Final = 26
-# A gap outweighs this many answers, so the score rises if more than 11 % of the pings are lost.
-GAP_SCORE: Final = 8
-LOSSY_SCORE: Final = 4 * GAP_SCORE
-CLEAN_SCORE: Final = -2 * GAP_SCORE
+# On a watched link, the first repetitions are a volley, so that even a short outage is a long gap.
+VOLLEY_PAUSE_S: Final = 0.002
 # The answers in a row after which a link that was down is up.  After a short silence, a few could
 # be luck on a very lossy link.  A silence of LONG_SILENCE timeouts makes that unlikely.
 RECOVERY_ANSWERS: Final = 10
 RECOVERY_ANSWERS_AFTER_LONG_SILENCE: Final = 3
 LONG_SILENCE: Final = 8
-# The answers in a row after which a lossy link is pinged quickly, to see whether it has recovered.
-PROMISING_ANSWERS: Final = 2
 # More patience than this means that the host is overloaded.
 BUSY_PATIENCE: Final = 1.5
 # The pings that a link remembers, and so the longest silence of a very lossy link, in retries.
 MAX_PENDING: Final = 100
 # An ack counts until this long after its ping, which is also memberlist's TCP timeout.
 MAX_ROUND_TRIP_S: Final = 10.0
-
-
-class LinkState(enum.Enum):
-    """The verdict on a link."""
-
-    UP = enum.auto()
-    LOSSY = enum.auto()
-    DOWN = enum.auto()
 
 
 class Route(NamedTuple):
@@ -74,14 +53,12 @@ class Route(NamedTuple):
 class LinkPolicy:
     """What the links of one node share.
 
-    ``patience`` multiplies the timeouts on a busy host.  ``clean_answers`` is how many
-    answers in a row prove that a link is not lossy.  ``hold_down_s`` is how long paths avoid a
+    ``patience`` multiplies the timeouts on a busy host.  ``hold_down_s`` is how long paths avoid a
     flapping link.
     """
 
     timeout_s: float
     patience: float = 1.0
-    clean_answers: int = 0
     hold_down_s: float = 0.0
     measures_latency: bool = False
 
@@ -110,6 +87,11 @@ class LinkPolicy:
         """A shorter round trip is negligible."""
         return self.retry_s / 2
 
+    @property
+    def shortest_pause_s(self) -> float:
+        """The time between the pings of a series."""
+        return self.retry_s / 4
+
 
 @dataclass(slots=True, eq=False)
 class SentPing:
@@ -127,57 +109,59 @@ class Link:
 
     def __init__(self, route: Route, policy: LinkPolicy, tolerance: float = 1.0) -> None:
         self.route = route
-        self.state = LinkState.UP
+        self.tolerance = tolerance
+        self.is_up = True
+        self.estimate = Estimator(policy)
         self.round_trip = RoundTrip(policy.quick_s)
-        self.pinged_at = -math.inf
-        self.answered_at = -math.inf
+        self.pinged_at = self.answered_at = self.down_at = -math.inf
+        # When a ping or an ack last arrived over the link, and the first notice after that.
+        self.heard_at = self.notified_at = -math.inf
+        # When pods last sent packets over the link, and when their responses last stopped.
+        self.used_at = self.interrupted_at = -math.inf
         # The time of the first ping since the last answer.
         self.silent_since: float | None = None
         # The time for which the pinger has scheduled this link.
         self.scheduled_at = math.inf
+        # Sweeps test many links, and retry half as often.
+        self.is_sparing = False
+        self.is_watched = False
         self._policy = policy
-        self.tolerance = tolerance
-        self._pings: deque[SentPing] = deque(maxlen=MAX_PENDING)
+        # The pings that have not been counted yet, oldest first.
+        self._pings: list[SentPing] = []
         # When the newest ping that has been answered was sent.
         self._answered_until = -math.inf
         self._requested_at: float | None = None
-        # Sweeps test many links, and retry half as often.
-        self._is_sparing = False
-        self._score: int | None = None
-        self._is_strict = False
-        self._recovery_answers = RECOVERY_ANSWERS
-        self._streak = 0
-        self._gap = 0
-        self._longest_gap = 0
+        self._is_checking = False
+        self._retries = 0
+        # The answers that a link that is down still needs; 0 while it is silent.
+        self._answers_needed = 0
 
     # -- requests ----------------------------------------------------------------------------------
 
     def check(self, now: float, *, sparingly: bool = False) -> None:
         """Ping until there is an answer or the link is down; a link that is down gets one ping."""
+        self._is_checking = True
         is_retrying = self.silent_since is not None and not self._is_down_and_silent
         if self._requested_at is None and not is_retrying:
             self._requested_at = now
-            self._is_sparing = sparingly
+            self.is_sparing = sparingly
 
-    def measure(self, now: float, *, strictly: bool = False) -> None:
-        """Find out whether the link is lossy; ``strictly``, a single gap is enough."""
-        if self.state is LinkState.UP:
-            if self._score is None:
-                self._score, self._streak = GAP_SCORE, 0
-            self._is_strict = self._is_strict or strictly
-        self.check(now)
+    def sample(self, now: float) -> bool:
+        """Request a ping for the estimator; return False if retries are providing enough."""
+        if self._retries or (self._has_open_gap and not self.is_watched):
+            return False
+        self._requested_at, self.is_sparing = now, False
+        return True
 
-    def stop_sparing(self) -> None:
-        """Repeat unanswered pings at the full rate."""
-        self._is_sparing = False
-
-    def assume_down(self) -> None:
-        """Mark the link as down without a test, because its peer has failed."""
-        self._become(LinkState.DOWN)
+    def take_down(self, now: float) -> None:
+        """Mark the link as down."""
+        if self.is_up:
+            self.is_up, self.down_at = False, now
+        self._answers_needed = self.estimate.streak = 0
 
     def reopen(self, now: float) -> None:
         """Withdraw the verdict that the link is down, and test it again."""
-        self._become(LinkState.UP)
+        self.is_up = True
         self._pings.clear()
         self.silent_since = None
         self.check(now)
@@ -185,35 +169,37 @@ class Link:
     # -- state -------------------------------------------------------------------------------------
 
     @property
-    def is_busy(self) -> bool:
-        """True while a check or a measurement is under way."""
-        return self.get_timer() < math.inf
-
-    @property
-    def is_measuring(self) -> bool:
-        """True while it is open whether this link, which is up, is lossy."""
-        return self._score is not None
+    def is_healthy(self) -> bool:
+        """True if the link is up, and nothing casts doubt on that."""
+        is_in_doubt = self._is_checking or self._retries or self._has_open_gap
+        return self.is_up and not is_in_doubt and not self.estimate.loss
 
     @property
     def overdue_at(self) -> float:
         """When the current silence becomes longer than the link's latency explains."""
-        if self.silent_since is None or self.state is LinkState.DOWN:
+        if self.silent_since is None or not self.is_up:
             return math.inf
-        return (
-            self.silent_since
-            + self._policy.retry_s * self._policy.patience
-            + self.round_trip.seconds
-        )
+        # Pod packets have gone unanswered before a tunnel is tested.
+        is_tunnel = self.route.via == self.route.target
+        wait_s = self._policy.shortest_pause_s if is_tunnel else self._policy.retry_s
+        return self.silent_since + self.round_trip.seconds + wait_s * self._policy.patience
 
     @property
     def shows_loss(self) -> bool:
         """True if this link answers, but has lost pings lately."""
-        return self.state is not LinkState.DOWN and (self._longest_gap > 0 or self._has_open_gap)
+        return self.is_up and (self.estimate.longest_gap_s > 0 or self._has_open_gap)
 
     @property
     def missed_pings(self) -> int:
-        """The pings that had to be repeated on a link that is up, unless it ``shows_loss``."""
-        return max(0, len(self._pings) - 1) if self.state is LinkState.UP else 0
+        """How many retry intervals the repeated pings of a link that is up have covered."""
+        if self.silent_since is None or not self.is_up or not self._retries:
+            return 0
+        return round((self.pinged_at - self.silent_since - self.round_trip.seconds) / self._retry_s)
+
+    @property
+    def counted_until(self) -> float:
+        """The estimator knows the fate of all pings before this time."""
+        return self._pings[0].at if self._pings else math.inf
 
     @property
     def _timeout_s(self) -> float:
@@ -222,75 +208,70 @@ class Link:
 
     @property
     def _retry_s(self) -> float:
-        is_sparing = self._is_sparing and not self._longest_gap
+        is_sparing = self.is_sparing and not self.estimate.longest_gap_s
         retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
-        return retry_s if self.is_measuring else max(retry_s, self.round_trip.seconds / 8)
-
-    @property
-    def _shortest_pause_s(self) -> float:
-        return self._policy.timeout_s / MEASURING_PINGS
+        return max(retry_s, self.round_trip.seconds / 8)
 
     @property
     def _silence_limit_s(self) -> float:
         """The silence that means down; loss explains a longer one."""
-        retries = min(MAX_PENDING, 10 + 4 * self._longest_gap) if self._longest_gap else 0
-        return self._timeout_s * self.tolerance + retries * self._policy.retry_s
-
-    @property
-    def _is_counting(self) -> bool:
-        """True while the verdict depends on a series of pings."""
-        return self.is_measuring or self.state is not LinkState.UP
+        gap_s, retry_s = self.estimate.longest_gap_s, self._policy.retry_s
+        extra_s = min(MAX_PENDING * retry_s, OUTAGE_GAP * retry_s + 4 * gap_s) if gap_s else 0
+        return self._timeout_s * self.tolerance + extra_s
 
     @property
     def _is_down_and_silent(self) -> bool:
-        return self.state is LinkState.DOWN and not self._streak
+        return not self.is_up and not self._answers_needed
 
     @property
     def _has_open_gap(self) -> bool:
         """True if the oldest ping is unanswered, and a later one has been answered."""
-        return self._answered_until >= self._pings[0].at if self._pings else False
+        return any(ping.is_answered for ping in self._pings)
 
     # -- time --------------------------------------------------------------------------------------
 
     def _next_ping_at(self) -> float:
-        if self._requested_at is not None:
-            return max(self._requested_at, self.pinged_at + self._shortest_pause_s)
+        next_in_series_at = self.pinged_at + self._policy.shortest_pause_s
+        if self._is_down_and_silent:
+            at = math.inf
+        elif self.silent_since is not None:
+            at = self._retry_at(self.silent_since)
+        else:
+            at = math.inf if self.is_up or self._has_open_gap else next_in_series_at
+        if self._requested_at is None:
+            return at
+        return min(at, max(self._requested_at, next_in_series_at))
+
+    def _retry_at(self, silent_since: float) -> float:
+        if not self.is_up:
+            return self.pinged_at + self._retry_s
+        expected_at = silent_since + self.round_trip.seconds
+        if self.is_watched and self.estimate.streak >= STEADY_STREAK and self._retries < OUTAGE_GAP:
+            return max(expected_at + self._policy.shortest_pause_s, self.pinged_at + VOLLEY_PAUSE_S)
+        if self._retries or self.is_sparing:
+            return max(self.pinged_at, expected_at) + self._retry_s
+        return self.overdue_at
+
+    def _verdict_at(self) -> float:
+        """Return when the oldest gap counts as lost, or else when the silence means down."""
         if self._is_down_and_silent:
             return math.inf
-        if self.silent_since is not None:
-            # A check does not repeat its first ping before the ack can have arrived.
-            expected_at = self.silent_since + (
-                0.0 if self._is_counting else self.round_trip.seconds
-            )
-            return max(self.pinged_at, expected_at) + self._retry_s
         if self._has_open_gap:
-            return math.inf
-        is_promising = self.state is LinkState.LOSSY and self._streak >= PROMISING_ANSWERS
-        if self.is_measuring or is_promising or self.state is LinkState.DOWN:
-            return self.pinged_at + self._shortest_pause_s
-        return math.inf
+            return self._pings[self._gap_length() - 1].at + self._timeout_s
+        return math.inf if self.silent_since is None else self.silent_since + self._silence_limit_s
+
+    def _gap_length(self) -> int:
+        return next(index for index, ping in enumerate(self._pings) if ping.is_answered)
 
     def get_timer(self) -> float:
         """Return when the link wants a ping or reaches a verdict; infinity if it is idle."""
-        at = self._next_ping_at()
-        if self._is_down_and_silent:
-            return at
-        if self._has_open_gap:
-            return min(at, self._pings[0].at + self._timeout_s)
-        if self.silent_since is not None:
-            return min(at, self.silent_since + self._silence_limit_s)
-        return at
+        return min(self._next_ping_at(), self._verdict_at())
 
     def wants_ping(self, now: float) -> bool:
         """Draw the conclusions that are due, and return whether to send a ping."""
         self._count_results(now)
-        if (
-            self.silent_since is not None
-            and not self._is_down_and_silent
-            and not self._has_open_gap
-            and now >= self.silent_since + self._silence_limit_s
-        ):
-            self._become(LinkState.DOWN)
+        if self._verdict_at() <= now:
+            self.take_down(now)
         return self._next_ping_at() <= now
 
     # -- pings -------------------------------------------------------------------------------------
@@ -298,29 +279,31 @@ class Link:
     def sent(self, now: float) -> SentPing:
         """Record a ping, and return it for ``answered``."""
         if self._is_down_and_silent:
-            while self._pings and now - self._pings[0].at > MAX_ROUND_TRIP_S:
-                self._pings.popleft()
-        ping = SentPing(now)
-        self._pings.append(ping)
-        self._requested_at, self.pinged_at = None, now
+            self._pings = [each for each in self._pings if now - each.at <= MAX_ROUND_TRIP_S]
         if self.silent_since is None:
             self.silent_since = now
-        return ping
+        elif self._retry_at(self.silent_since) <= now:
+            self._retries += 1
+        self._pings.append(SentPing(now))
+        del self._pings[:-MAX_PENDING]
+        self._requested_at, self.pinged_at = None, now
+        return self._pings[-1]
 
     def answered(self, ping: SentPing, now: float) -> None:
         """Record the answer to a ping, however late it is."""
         if self.round_trip.add(ping.at, now):
             self._requested_at = now
-        self.answered_at = now
+        self.estimate.add_round_trip(now - ping.at, self.round_trip.seconds)
+        self.answered_at = self.heard_at = now
+        self._is_checking, self._retries = False, 0
         ping.is_answered = True
         self._answered_until = max(self._answered_until, ping.at)
         if self._is_down_and_silent:
             if ping.at == self.silent_since:
                 self.round_trip.note_false_alarm(now - ping.at, now)
-            self._recovery_answers = self._answers_to_recover(ping, now)
+            self._answers_needed = self._answers_to_recover(ping, now)
             # The pings that were sent while the link was down say nothing about its loss.
-            later = [each for each in self._pings if each.at > ping.at]
-            self._pings = deque([ping, *later], maxlen=MAX_PENDING)
+            self._pings = [ping, *(each for each in self._pings if each.at > ping.at)]
         unanswered = (each.at for each in self._pings if each.at > self._answered_until)
         self.silent_since = next(unanswered, None)
         self._count_results(now)
@@ -337,43 +320,17 @@ class Link:
 
     def _count_results(self, now: float) -> None:
         """Count the pings whose fate is known, in the order in which they were sent."""
-        while self._has_open_gap:
-            oldest = self._pings[0]
-            if not oldest.is_answered and now < oldest.at + self._timeout_s:
-                return
-            self._pings.popleft()
-            if oldest.is_answered:
-                self._count_answer()
-            else:
-                self._count_loss()
-
-    def _count_answer(self) -> None:
-        self._gap = 0
-        self._streak += 1
-        is_clean = self._streak >= self._policy.clean_answers
-        if self.state is LinkState.DOWN:
-            if self._streak >= self._recovery_answers:
-                self._become(LinkState.UP)
-        elif self.state is LinkState.LOSSY:
-            if is_clean:
-                self._become(LinkState.UP)
-        elif self._score is not None:
-            self._score -= 1
-            if is_clean if self._is_strict else self._score <= CLEAN_SCORE:
-                self._become(LinkState.UP)
-
-    def _count_loss(self) -> None:
-        self._gap += 1
-        self._longest_gap = max(self._longest_gap, self._gap)
-        self._streak = 0
-        if self._gap > 1 or self.state is LinkState.LOSSY:
-            return
-        self._score = (self._score or 0) + GAP_SCORE
-        if self._is_strict or self._score >= LOSSY_SCORE or self.state is LinkState.DOWN:
-            self._become(LinkState.LOSSY)
-
-    def _become(self, state: LinkState) -> None:
-        self.state = state
-        self._score, self._is_strict, self._streak = None, False, 0
-        if state is LinkState.UP:
-            self._longest_gap = 0
+        while self._has_open_gap and not self._is_down_and_silent:
+            if lost := self._gap_length():
+                if now < self._verdict_at():
+                    return
+                self.estimate.add_gap(lost, self._pings[lost].at - self._pings[0].at, now)
+                if not self.is_up:
+                    # Heavy loss has looked like a cut.
+                    self.estimate.assume_lossy()
+                    self.is_up = True
+            del self._pings[: lost + 1]
+            self.estimate.add_ack()
+            if not self.is_up:
+                self._answers_needed -= 1
+                self.is_up = not self._answers_needed

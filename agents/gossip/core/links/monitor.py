@@ -8,8 +8,6 @@ failure.
 A silent link can also mean that its peer has died, which SWIM reports to everyone with one message.
 Such a link is *withheld* until there is a sign of life: an indirect ack, or a newer record of the
 peer.  If more links are silent than a few deaths explain, they are all advertised.
-
-Links that are down or lossy, and links to failed nodes, are retested in turn at a bounded rate.
 """
 
 from __future__ import annotations
@@ -18,14 +16,16 @@ import math
 from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
-from podwire.agents.gossip.core.links.estimator import Cost
-from podwire.agents.gossip.core.links.link import Link, LinkState, Route
-from podwire.agents.gossip.core.links.survey import Survey, clean_answers
+from podwire.agents.gossip.core.links.link import Link, Route
+from podwire.agents.gossip.core.links.retests import Retests
+from podwire.agents.gossip.core.links.sampler import Sampler
+from podwire.agents.gossip.core.links.witness import Witnesses
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Collection
 
+    from podwire.agents.gossip.core.links.estimator import Cost
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.pinger import Pinger
@@ -34,21 +34,18 @@ if TYPE_CHECKING:
 MAX_WITHHELD: Final = 3
 # A sweep starts when the silent links have missed this many pings in all.
 SWEEP_AFTER_MISSES: Final = 3
+# The latest probe of a silent peer that still gets its indirect ack within the timeout.
+EXCUSED_MISSES: Final = 5
+# When pod traffic stops, this many other links are pinged too, to find a large failure sooner.
+SPOT_CHECKS: Final = 3
 # The links that a sweep starts to test at a time, which a socket's buffer holds the acks of.
 SWEEP_BATCH: Final = 64
-# Retests go out in batches, 12 a second at most: the 29 links of one of 30 nodes take 2.4 s.
-RETEST_BATCH: Final = 4
-RETEST_PAUSE_S: Final = 1 / 3
 # A silence that began within this many timeouts is not yet explained by a death and a restart.
 FRESH_TIMEOUTS: Final = 4
-# A round trip of this many timeouts takes a large share of the time to refute a suspicion.
-VERY_SLOW_TIMEOUTS: Final = 1.5
-# A survey's result is trusted for this long.
-SURVEY_VALID_S: Final = 30.0
 
 
 class LinkListener(Protocol):
-    """What the monitor reports to; each method takes a neighbor's address."""
+    """What the monitor reports to."""
 
     def link_answered(self, address: int, now: float) -> None:
         """The neighbor has answered a ping."""
@@ -56,11 +53,8 @@ class LinkListener(Protocol):
     def link_overdue(self, address: int, now: float) -> None:
         """The neighbor is silent, and may have died."""
 
-    def link_faltered(self, address: int, now: float) -> None:
-        """The link works, but is suspected of loss, or has been lossy until now."""
-
-    def link_failed(self, address: int, now: float) -> None:
-        """The link has gone down."""
+    def send_notice(self, route: Route) -> None:
+        """Tell the route's target, through a witness, that nothing arrives from it."""
 
     def link_recovered(self, address: int, now: float) -> None:
         """The link was down, and is not any more."""
@@ -85,14 +79,12 @@ class LinkMonitor:
         self.has_changes = False
         self.down: set[int] = set()
         self.missing: frozenset[int] = frozenset()
-        self.lossy: set[int] = set()
-        self.very_slow: set[int] = set()
+        self._rng = rng
         self._graph = graph
         self._pinger = pinger
         self._policy = policy
         self._listener = listener
-        self._retest_interval_s = retest_interval_s
-        # Only the links that are being tested, are slow, or are not up.
+        # Only the links that have been tested or used.
         self._links: dict[int, Link] = {}
         # The silent neighbors that are known to be alive, or whose links are advertised.
         self._confirmed: set[int] = set()
@@ -102,13 +94,11 @@ class LinkMonitor:
         self._sweep_open: set[int] = set()
         self._sweep_at = math.inf
         self.swept_at = -math.inf
-        self._retests: deque[int] = deque()
-        self._retest_at = math.inf
-        self._all_retested_at = self._recovered_at = -math.inf
-        self._survey = Survey(self._measure_strictly, rng)
-        self._surveyed_at = -math.inf
-        self._advertised_lossy: frozenset[int] = frozenset()
-        self._update_policy()
+        self._spot_checked: list[Link] = []
+        self._spot_check_until = math.inf
+        self._retests = Retests(graph, policy, self.check, retest_interval_s)
+        self._sampler = Sampler(graph, pinger, policy, self._working_links, self._costs_changed)
+        self._witnesses = Witnesses(graph, policy, listener.send_notice)
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -116,6 +106,11 @@ class LinkMonitor:
     def is_sweeping(self) -> bool:
         """True while a sweep may still find more broken links."""
         return bool(self._sweep_waiting or self._sweep_open)
+
+    @property
+    def lossy(self) -> set[int]:
+        """The neighbors whose links are lossy, whether or not that is advertised."""
+        return self._sampler.lossy
 
     @property
     def sees_loss(self) -> bool:
@@ -129,7 +124,7 @@ class LinkMonitor:
     def awaits_sweep(self, address: int) -> bool:
         """True if a link is silent, and a busy host delays the sweep that would find more."""
         link = self._links.get(address)
-        if link is None or link.silent_since is None or link.state is not LinkState.UP:
+        if link is None or link.silent_since is None or not link.is_up:
             return False
         return self._policy.is_host_busy and link.silent_since > self.swept_at
 
@@ -153,10 +148,7 @@ class LinkMonitor:
 
     def settled_at(self) -> float:
         """Return when the links that are recovering together can be expected to have done so."""
-        if not self.down:
-            return -math.inf
-        quiet_at = self._recovered_at + 3 * self._policy.retry_s
-        return min(quiet_at, self._all_retested_at + 2 * self._policy.timeout_s)
+        return self._retests.settled_at if self.down - self.missing else -math.inf
 
     def neighbors(self) -> set[int]:
         """Return the live nodes whose links are not down."""
@@ -165,10 +157,10 @@ class LinkMonitor:
     def is_healthy(self, address: int) -> bool:
         """True if a link is up, and nothing casts doubt on that."""
         link = self._links.get(address)
-        return link is None or (link.state is LinkState.UP and not link.is_busy)
+        return link is None or link.is_healthy
 
     def round_trip_s(self, address: int) -> float:
-        """Return the latency of a link, or 0 if it is negligible or unknown."""
+        """Return the latency of a link, or 0 if it is unknown."""
         link = self._links.get(address)
         return 0.0 if link is None else link.round_trip.seconds
 
@@ -196,59 +188,68 @@ class LinkMonitor:
 
     def costs(self) -> dict[int, Cost]:
         """Return the costs to advertise: those of the links that are not ordinary."""
-        lossy, slow = self.lossy_links(), self.very_slow
-        return {peer: Cost(is_lossy=peer in lossy, is_slow=peer in slow) for peer in lossy | slow}
+        return self._sampler.costs
+
+    # -- requests ----------------------------------------------------------------------------------
 
     def set_missing(self, addresses: Collection[int], now: float) -> None:
         """Take all nodes to which the topology has no link; these are down without any ping."""
-        before, self.missing = self.missing, frozenset(addresses)
-        for address in before - self.missing:
+        changed = self.missing.symmetric_difference(addresses)
+        self.missing -= changed
+        for address in sorted(changed):
             self.forget(address, now)
-        for address in self.missing - before:
-            self._link(address).assume_down()
+        self.missing = frozenset(addresses)
+        for address in self.missing & changed:
+            self._link(address).take_down(now)
             self.down.add(address)
             self._confirmed.add(address)
             self.has_changes = True
 
-    def lossy_links(self) -> frozenset[int]:
-        """Return the links to advertise as lossy."""
-        if self._survey.is_running:
-            # A link that is avoided already stays so.
-            avoided = self._advertised_lossy | self._graph.report(self._graph.own).down
-            self._advertised_lossy = avoided & self.lossy
-        elif self._has_clean_link():
-            self._advertised_lossy = frozenset(self.lossy)
-        else:
-            self._advertised_lossy = frozenset()
-        return self._advertised_lossy
-
-    @property
-    def _is_mostly_lossy(self) -> bool:
-        return 2 * len(self.lossy) > len(self._graph.nodes) - 1 - len(self.down)
-
-    def _has_clean_link(self) -> bool:
-        """Among lossy links, one that is still being measured does not count at first."""
-        candidates = self.neighbors() - self.lossy
-        if self._advertised_lossy or not self._is_mostly_lossy:
-            return bool(candidates)
-        links = map(self._links.get, candidates)
-        return any(link is None or not link.is_measuring for link in links)
-
-    # -- requests ----------------------------------------------------------------------------------
-
     def check(self, address: int, now: float) -> None:
         """Test the link to a node."""
-        if address in self.missing:
-            return
-        link = self._link(address)
-        link.check(now)
-        self._pinger.schedule(link)
+        if address not in self.missing:
+            link = self._link(address)
+            link.check(now)
+            self._pinger.schedule(link)
 
     def measure(self, address: int, now: float) -> None:
         """Test the link to a node that has missed a ping, also for loss."""
+        self._link(address).estimate.doubt(now)
+        self.check(address, now)
+
+    def watch(self, address: int, now: float) -> None:
+        """Look for short outages of a link, which regular probes can miss forever."""
+        self._link(address).estimate.start_probation(now)
+        self.check(address, now)
+
+    def neighbor_is_busy(self, address: int, now: float) -> None:
+        """Take note that a neighbor has been sent pod packets."""
+        self._link(address).used_at = now
+
+    def traffic_stopped(self, address: int, family: int, now: float) -> None:
+        """Test a link whose tunnel is silent; that is urgent, because pods are losing packets."""
+        self.check(address, now)
         link = self._link(address)
-        link.measure(now, strictly=self._is_mostly_lossy)
-        self._pinger.schedule(link)
+        if not link.is_up or self._policy.is_host_busy:
+            return
+        link.interrupted_at = now
+        self._witnesses.notify_peer(link, family, now)
+        if not (self._spot_checked or self.is_sweeping or self.sees_loss):
+            others = sorted(self.neighbors() - {address})
+            chosen = self._rng.sample(others, min(SPOT_CHECKS, len(others)))
+            for other in chosen:
+                self.check(other, now)
+            self._spot_checked = [link, *map(self._link, chosen)]
+            self._spot_check_until = now + self._policy.quick_s + link.round_trip.seconds
+
+    def take_notice(self, address: int, now: float) -> None:
+        """Handle a neighbor's notice that nothing arrives from this node."""
+        self.expect_down(address, now)
+        link = self._link(address)
+        if link.is_up and self._witnesses.take_notice(link, now):
+            link.take_down(now)
+            self._pinger.schedule(link)
+            self._observe(link, now)
 
     def sweep(self, now: float, *, again: bool = False) -> None:
         """Test all links that are not down; ``again`` also if a sweep is under way."""
@@ -264,7 +265,9 @@ class LinkMonitor:
             self._sweep_waiting.remove(address)
 
     def heard_from(self, address: int, now: float) -> None:
-        """Retest a link that is down, because a ping has arrived over it."""
+        """Take note of a ping that has arrived over a link, and retest the link if it is down."""
+        if address in self._links:
+            self._links[address].heard_at = now
         if address in self.down and now - self._links[address].pinged_at > self._policy.retry_s:
             self.check(address, now)
 
@@ -273,13 +276,14 @@ class LinkMonitor:
         link = self._links.get(address)
         if link is None or address in self._confirmed:
             return
-        if link.silent_since is None and link.state is not LinkState.DOWN:
+        if link.silent_since is None and link.is_up:
             return
-        if link.state is LinkState.DOWN and not self._is_freshly_silent(link, now):
+        if not link.is_up and not self._is_freshly_silent(link, now):
             # The verdict may be from the time when the node was dead.
             link.reopen(now)
             self._pinger.schedule(link)
             self.down.discard(address)
+            self._retests.discard(link)
         self._confirmed.add(address)
         if address in self.down:
             self.has_changes = True
@@ -301,8 +305,10 @@ class LinkMonitor:
 
     def has_failed(self, address: int, now: float) -> None:
         """Keep retesting a failed node, so that the end of a partition is noticed."""
+        if address in self.missing:
+            return
         link = self._link(address)
-        link.assume_down()
+        link.take_down(now)
         self._missed_by_others.discard(address)
         if address not in self._graph.report(self._graph.own).down:
             self._confirmed.discard(address)
@@ -311,19 +317,17 @@ class LinkMonitor:
 
     def forget(self, address: int, now: float) -> None:
         """Drop all knowledge of a link."""
-        link = self._links.pop(address, None)
-        if link is None:
+        if address not in self._links or address in self.missing:
             return
+        link = self._links.pop(address)
         self._pinger.remove(link)
         self._confirmed.discard(address)
         self._missed_by_others.discard(address)
         self._sweep_answered(address)
-        self._survey.forget(address, now)
-        if link.state is not LinkState.UP or address in self.very_slow:
-            self.very_slow.discard(address)
-            self.down.discard(address)
-            self.lossy.discard(address)
-            self._update_policy()
+        self._retests.discard(link)
+        self._sampler.forget(link, now)
+        if address in self.down:
+            self.down.remove(address)
             self.has_changes = True
 
     def _link(self, address: int) -> Link:
@@ -333,116 +337,69 @@ class LinkMonitor:
             self._pinger.add(link, self._observe)
         return link
 
-    def _measure_strictly(self, address: int, now: float) -> Link | None:
-        if address not in self._graph.nodes or address in self.down or address in self.lossy:
-            return None
-        link = self._link(address)
-        link.measure(now, strictly=True)
-        self._pinger.schedule(link)
-        return link
+    def _working_links(self) -> list[Link]:
+        return [self._link(address) for address in sorted(self.neighbors())]
+
+    def _costs_changed(self) -> None:
+        self.has_changes = True
 
     # -- results -----------------------------------------------------------------------------------
 
     def _observe(self, link: Link, now: float) -> None:
         address = link.route.target
         is_answered = link.answered_at == now
-        if is_answered and self._has_faltered(link):
-            self._listener.link_faltered(address, now)
-        if link.state is not self._recorded_state(address):
-            self._record_state(link, now)
+        if link.is_up and address in self.down:
+            self._record_recovery(link, now)
+        elif not link.is_up and address not in self.down:
+            self._record_failure(link, now)
+        self._sampler.follow(link, now)
         if is_answered and link.shows_loss:
             # A few more lost pings must not look like a cut.
             for awaited in sorted(self._sweep_open):
-                self._links[awaited].stop_sparing()
+                self._links[awaited].is_sparing = False
                 self._pinger.schedule(self._links[awaited])
-        if is_answered or link.state is LinkState.DOWN:
+        if is_answered or not link.is_up:
             self._sweep_answered(address)
-        if self._survey.is_waiting_for(address):
-            self._survey.link_changed(link, now)
-            self.has_changes = self.has_changes or not self._survey.is_running
         if is_answered:
-            self._record_latency(link, now)
-            self.has_changes = self.has_changes or self._may_be_first_clean(link)
-            if link.state is not LinkState.DOWN:
+            if link.is_up:
                 self._confirmed.discard(address)
                 self._missed_by_others.discard(address)
             self._listener.link_answered(address, now)
         elif link.overdue_at <= now and not self.is_sweeping:
             self._follow_silence(link, now)
-        if is_answered and link.round_trip.is_negligible and self.is_healthy(address):
-            self.forget(address, now)
-
-    def _has_faltered(self, link: Link) -> bool:
-        address = link.route.target
-        if link.is_measuring:
-            return not self._survey.is_waiting_for(address)
-        return link.state is LinkState.UP and address in self.lossy
 
     def _follow_silence(self, link: Link, now: float) -> None:
         """Look for a death and for a larger failure, unless loss explains a link's silence."""
-        if link.state is LinkState.UP and link.route.target not in self._confirmed:
+        # A probe is expensive, so it waits while a short stall or known loss is the likelier cause.
+        is_excused = link.estimate.loss or now - link.interrupted_at < self._policy.timeout_s
+        is_due = not is_excused or link.missed_pings >= EXCUSED_MISSES
+        if is_due and link.route.target not in self._confirmed:
             self._listener.link_overdue(link.route.target, now)
         misses = (each.missed_pings for each in self._links.values())
         if not self.sees_loss and sum(misses) >= SWEEP_AFTER_MISSES:
             self._sweep_after_failure(link, now)
 
-    def _may_be_first_clean(self, link: Link) -> bool:
-        """True if a link may be the clean one that makes the lossy ones worth advertising."""
-        is_clean = link.state is LinkState.UP and not link.is_measuring
-        return is_clean and bool(self.lossy) and not self._advertised_lossy
-
-    def _recorded_state(self, address: int) -> LinkState:
-        if address in self.down:
-            return LinkState.DOWN
-        return LinkState.LOSSY if address in self.lossy else LinkState.UP
-
-    def _record_state(self, link: Link, now: float) -> None:
+    def _record_failure(self, link: Link, now: float) -> None:
         address = link.route.target
-        was_down = address in self.down
-        self.down.discard(address)
-        self.lossy.discard(address)
+        self.down.add(address)
         self.has_changes = True
-        if link.state is LinkState.DOWN:
-            self.down.add(address)
-            self._listener.link_failed(address, now)
-            self._sweep_after_failure(link, now)
-        elif link.state is LinkState.LOSSY:
-            self.lossy.add(address)
-            if not self._survey.is_running and now - self._surveyed_at > SURVEY_VALID_S:
-                self._surveyed_at = now
-                self._survey.start(self.neighbors() - self.lossy, now)
-        self._update_policy()
-        if link.state is not LinkState.UP:
-            self._retest_regularly(address, now)
-        if was_down:
-            if self._is_mostly_lossy:
-                self.measure(address, now)
-            self._recovered_at = now
-            self._retest_all(now)
-            self._listener.link_recovered(address, now)
+        self._sweep_after_failure(link, now)
+        self._retests.add(link, now)
 
-    def _record_latency(self, link: Link, now: float) -> None:
-        address, limit_s = link.route.target, VERY_SLOW_TIMEOUTS * self._policy.timeout_s
-        if self._policy.is_host_busy:
-            return
-        if link.round_trip.seconds > limit_s and address not in self.very_slow:
-            self.very_slow.add(address)
-            self._retest_regularly(address, now)
-            self.has_changes = True
-        elif link.round_trip.seconds < limit_s / 2 and address in self.very_slow:
-            self.very_slow.remove(address)
-            self.has_changes = True
-
-    def _retest_regularly(self, address: int, now: float) -> None:
-        if address not in self._retests:
-            self._retests.append(address)
-            self._retest_at = min(self._retest_at, now + RETEST_PAUSE_S)
-
-    def _update_policy(self) -> None:
-        neighbors = len(self._graph.nodes) - 1 - len(self.down)
-        self._policy.clean_answers = clean_answers(len(self.lossy), max(neighbors, len(self.lossy)))
-        if not self.lossy:
-            self._surveyed_at = -math.inf
+    def _record_recovery(self, link: Link, now: float) -> None:
+        address, graph, policy = link.route.target, self._graph, self._policy
+        self.down.remove(address)
+        self.has_changes = True
+        # An outage that was never advertised may have been the peer's, and acks may only be late.
+        was_advertised = graph.own in graph.nodes and address in graph.report(graph.own).down
+        if not policy.is_host_busy and link.round_trip.seconds <= policy.timeout_s:
+            if was_advertised or link.estimate.cost.is_flapping:
+                link.estimate.add_outage(link.down_at, now)
+            else:
+                link.estimate.start_probation(now)
+        self._sampler.review_at = now
+        self._retests.link_recovered(link, now)
+        self._listener.link_recovered(address, now)
 
     def _sweep_after_failure(self, link: Link, now: float) -> None:
         """Sweep, unless the last sweep saw the same failure, or it is a node's failure."""
@@ -460,25 +417,35 @@ class LinkMonitor:
             self._sweep_open.remove(address)
             self.has_changes = self.has_changes or not self.is_sweeping
 
-    def _retest_all(self, now: float) -> None:
-        """Retest the other links that are down, because links also rarely recover alone."""
-        if now - self._all_retested_at > self._retest_interval_s + 2 * self._policy.timeout_s:
-            self._all_retested_at = now
-            for address in sorted(self.down):
-                self.check(address, now)
-
     # -- time --------------------------------------------------------------------------------------
 
     def get_timer(self) -> float:
         """Return when ``handle_timer`` has something to do."""
-        return min(self._sweep_at, self._retest_at)
+        return min(
+            self._spot_check_until,
+            self._sweep_at,
+            self._retests.next_at,
+            self._sampler.review_at,
+            self._witnesses.get_timer(),
+        )
 
     def handle_timer(self, now: float) -> None:
-        """Continue the sweep and the retests."""
+        """Continue the tests that are under way."""
+        self._witnesses.handle_timer(now)
+        if self._sampler.review_at <= now:
+            self._sampler.review(now)
+        if self._spot_check_until <= now:
+            self._end_spot_check(now)
         if self._sweep_at <= now:
             self._continue_sweep(now)
-        if self._retest_at <= now:
-            self._retest(now)
+        if self._retests.next_at <= now:
+            self._retests.send_batch(now)
+
+    def _end_spot_check(self, now: float) -> None:
+        link, *others = self._spot_checked
+        self._spot_checked, self._spot_check_until = [], math.inf
+        if any(each.silent_since is not None and each.round_trip.is_negligible for each in others):
+            self._sweep_after_failure(link, now)
 
     def _continue_sweep(self, now: float) -> None:
         self.swept_at = now
@@ -488,31 +455,7 @@ class LinkMonitor:
                 link = self._link(address)
                 link.check(now, sparingly=True)
                 self._pinger.schedule(link)
-                if link.state is LinkState.UP and not self.is_slow(address):
+                if address not in self.lossy and not self.is_slow(address):
                     self._sweep_open.add(address)
         self._sweep_at = now + self._policy.retry_s if self._sweep_waiting else math.inf
         self.has_changes = self.has_changes or not self.is_sweeping
-
-    def _is_retested_by_peer(self, address: int) -> bool:
-        """True for half of the links that both ends report as down; one end's pings suffice."""
-        graph = self._graph
-        peer_is_responsible = (address < graph.own) == bool((address + graph.own) % 2)
-        if address not in self.down or address not in graph.nodes or address in graph.cut_off:
-            return False
-        return peer_is_responsible and graph.own in graph.report(address).down
-
-    def _retest(self, now: float) -> None:
-        for _ in range(min(RETEST_BATCH, len(self._retests))):
-            address = self._retests.popleft()
-            if not any(address in group for group in (self.down, self.lossy, self.very_slow)):
-                continue
-            self._retests.append(address)
-            if self._is_retested_by_peer(address):
-                continue
-            # Half a pause of slack lets a link that is nearly due join this batch.
-            if now - self._links[address].pinged_at > self._retest_interval_s - RETEST_PAUSE_S / 2:
-                self.check(address, now)
-        # Retesting a large cut at the full rate would keep a busy host busy.
-        are_many = len(self._retests) > RETEST_BATCH / RETEST_PAUSE_S
-        pause_s = RETEST_PAUSE_S * (self._policy.patience if are_many else 1)
-        self._retest_at = now + pause_s if self._retests else math.inf

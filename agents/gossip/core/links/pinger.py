@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 import itertools
 import math
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.core.links.link import MAX_ROUND_TRIP_S
 from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
@@ -13,29 +13,7 @@ from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.gossip.core.links.link import Route, SentPing
-
-
-class PingSource(Protocol):
-    """A test of a link, such as ``Link``.  Only the pinger sets ``scheduled_at``."""
-
-    route: Route
-    scheduled_at: float
-
-    def get_timer(self) -> float:
-        """Return when ``wants_ping`` is due."""
-
-    def wants_ping(self, now: float) -> bool:
-        """Draw the conclusions that are due, and return whether to send a ping."""
-
-    def sent(self, now: float) -> SentPing:
-        """Record a ping, and return it for ``answered``."""
-
-    def answered(self, ping: SentPing, now: float) -> None:
-        """Record the answer to a ping, however late it is."""
-
-
-Source = TypeVar("Source", bound=PingSource)
+    from podwire.agents.gossip.core.links.link import Link, Route, SentPing
 
 
 class Pinger:
@@ -46,10 +24,10 @@ class Pinger:
 
     def __init__(self, send: Callable[[Route, int], None]) -> None:
         self._send = send
-        self._observers: dict[PingSource, Callable[[Any, float], None]] = {}
+        self._observers: dict[Link, Callable[[Link, float], None]] = {}
         # The pings of the last MAX_ROUND_TRIP_S, oldest first.
-        self._pending: dict[int, tuple[PingSource, SentPing]] = {}
-        self._due: list[tuple[float, int, PingSource]] = []
+        self._pending: dict[int, tuple[Link, SentPing]] = {}
+        self._due: list[tuple[float, int, Link]] = []
         self._order = itertools.count()
         self._count = 0
 
@@ -58,16 +36,16 @@ class Pinger:
         self._count += 1
         return PROBE_SEQUENCES + self._count % PROBE_SEQUENCES
 
-    def add(self, link: Source, observer: Callable[[Source, float], None]) -> None:
+    def add(self, link: Link, observer: Callable[[Link, float], None]) -> None:
         """Start driving a link."""
         self._observers[link] = observer
 
-    def remove(self, link: PingSource) -> None:
+    def remove(self, link: Link) -> None:
         """Stop driving a link, and ignore its outstanding acks."""
         self._observers.pop(link, None)
         link.scheduled_at = math.inf
 
-    def schedule(self, link: PingSource) -> None:
+    def schedule(self, link: Link) -> None:
         """Follow a link's timer; call it after each request to the link."""
         at = link.get_timer()
         if at != link.scheduled_at and link in self._observers:
@@ -110,6 +88,6 @@ class Pinger:
         for seq in expired:
             del self._pending[seq]
 
-    def _report(self, link: PingSource, now: float) -> None:
+    def _report(self, link: Link, now: float) -> None:
         self.schedule(link)
         self._observers[link](link, now)

@@ -11,7 +11,6 @@ from podwire.agents.gossip.core.links.advertiser import Advertiser
 from podwire.agents.gossip.core.links.alarm import Alarm
 from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.earlier_release import SingleRelays
-from podwire.agents.gossip.core.links.flaps import FlapDamper
 from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.knowledge import RoutingKnowledge
@@ -105,8 +104,7 @@ class Router:
         self._flooding = Flooding(graph, self._links, policy)
         self._digests = Digests(graph, policy, rng)
         self._merges = Merges(graph, self._links, policy)
-        self._flaps = FlapDamper(graph, pinger, policy, self._links)
-        self._advertiser = Advertiser(graph, policy, self._links, self._tunnels, self._flaps)
+        self._advertiser = Advertiser(graph, policy, self._links, self._tunnels)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
@@ -172,18 +170,13 @@ class Router:
         if address in self._graph.nodes and not self._graph.is_suspected(address):
             self._prober.probe(self._graph.nodes[address].name, now, at_most=MAX_WITHHELD)
 
-    def link_faltered(self, address: int, now: float) -> None:
+    def send_notice(self, route: Route) -> None:
         """See ``LinkListener``."""
-        self._flaps.link_faltered(address, now)
-
-    def link_failed(self, address: int, now: float) -> None:
-        """See ``LinkListener``."""
-        self._flaps.link_failed(address, now)
+        self._ping(route, self._pinger.next_seq(), requester=self._table.own_name)
 
     def link_recovered(self, address: int, now: float) -> None:
         """Exchange the state with a node on the other side of a partition that has ended."""
         self._digests.compare_with(address)
-        self._flaps.link_recovered(address, now)
         self._merges.link_recovered(address, now)
 
     def is_accused_by_others(self, address: int) -> bool:
@@ -243,7 +236,6 @@ class Router:
         if not released and not address:
             return
         self._links.forget(released, now)
-        self._flaps.forget(released)
         if (name in self._unlinked) != (address in self._links.missing) or released:
             self._update_missing_links(now)
         if address in graph.failed:
@@ -279,9 +271,12 @@ class Router:
 
     def pinged(self, ping: Ping, sender: int, now: float) -> None:
         """Handle the routing's share of a ping from the member at ``sender``."""
+        if ping.via in (0, self._graph.own):
+            self._links.heard_from(sender, now)
         if ping.via:
+            if self._graph.is_peer(sender) and self._graph.address_of(ping.requester) == sender:
+                self._links.take_notice(sender, now)
             return
-        self._links.heard_from(sender, now)
         if ping.is_alarm and self._graph.is_peer(sender):
             self._alarm.heard_from(sender, now)
         requester = self._graph.address_of(ping.requester)
@@ -321,13 +316,14 @@ class Router:
             for name, counts in counters.items()
             if self._graph.is_peer(address := self._graph.address_of(name))
         }
-        busy, unbalanced, silent = self._traffic[family].observe(by_address, now)
+        busy, unbalanced, long_unbalanced, silent = self._traffic[family].observe(by_address, now)
         for address in unbalanced:
-            self._flaps.neighbor_is_unbalanced(address, now)
             self.knowledge.neighbor_is_unbalanced(address, now)
+        for address in long_unbalanced:
+            self._links.watch(address, now)
         for address in busy:
             self.knowledge.neighbor_is_busy(address, now)
-            self._flaps.neighbor_is_busy(address, now)
+            self._links.neighbor_is_busy(address, now)
             self._tunnels.neighbor_is_busy(address, family, now)
         for address in silent:
             if address not in self._links.down:
@@ -335,12 +331,12 @@ class Router:
 
     # -- outputs -----------------------------------------------------------------------------------
 
-    def _ping(self, route: Route, seq: int) -> None:
+    def _ping(self, route: Route, seq: int, requester: str = "") -> None:
         target = self._graph.nodes.get(route.target) or self._graph.failed.get(route.target)
         if target is None:
             return
         own = self._table.own
-        ping = Ping(seq, target.name, own.ip, own.port, own.name, is_link_test=True)
+        ping = Ping(seq, target.name, own.ip, own.port, own.name, requester, is_link_test=True)
         if route.via:
             message = emit_message(ping._replace(via=route.via, family=route.family))
             self._outbox.send_exactly(
@@ -389,7 +385,6 @@ class Router:
             self._alarm.get_timer(),
             self._links.get_timer(),
             self._tunnels.get_timer(),
-            self._flaps.get_timer(),
             self._flooding.send_at,
             self._digests.send_at,
             self._merges.next_at,
@@ -418,7 +413,6 @@ class Router:
         self._alarm.handle_timer(now)
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
-        self._flaps.handle_timer(now)
         self._pinger.handle_timer(now)
         if self._merges.next_at <= now and (partner := self._merges.take(now)) is not None:
             self._exchange_state(partner.ip, partner.port, now)

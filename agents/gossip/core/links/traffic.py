@@ -6,23 +6,53 @@ healthy links look the same, so this only decides which links are tested first.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.agents.gossip.core.links.estimator import PROBATION_S
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-# How long a neighbor may stay silent after a packet was sent to it.
+# The pauses between two readings of the counters while pods send.
+MIN_READING_PAUSE_S: Final = 0.03
+MAX_READING_PAUSE_S: Final = 0.2
+# A neighbor may take as long to respond as it has lately, up to this time.
 SILENT_S: Final = 0.15
+RECENT_S: Final = 2.0
+# A silence that continues, as with a one-way flow, is reported again after this time.
+REPEAT_S: Final = 0.39
+# Pod packets that stay without responses for longer than this are not explained by a single cut.
+LASTING_IMBALANCE_S: Final = 5.0
 # The packets whose responses may still be under way at the time of an observation.
 IN_FLIGHT: Final = 1
 
 
+class ReadingPace:
+    """Reads the counters about once for each packet, so only a busy process is woken often."""
+
+    def __init__(self) -> None:
+        self._sent = 0
+        self._sent_at = -math.inf
+
+    def next_pause_s(self, sent: int, now: float) -> float:
+        """Take the packets sent so far, and return the time until the next reading."""
+        spacing_s = (now - self._sent_at) / max(1, sent - self._sent)
+        if sent != self._sent:
+            self._sent, self._sent_at = sent, now
+        return min(max(spacing_s, MIN_READING_PAUSE_S), MAX_READING_PAUSE_S)
+
+
 class Observation(NamedTuple):
-    """The neighbors that were sent packets, that have returned fewer, and that are silent."""
+    """The neighbors that were sent packets, that have returned fewer, and that are silent.
+
+    ``long_unbalanced`` lists a neighbor once for each period in which it keeps returning fewer.
+    """
 
     busy: list[int]
     unbalanced: list[int]
+    long_unbalanced: list[int]
     silent: list[int]
 
 
@@ -32,7 +62,36 @@ class _Neighbor:
     received: int = 0
     # How many more packets were sent than received recently.
     excess: int = 0
-    silent_since: float | None = None
+    unbalanced_at: float = -math.inf
+    long_unbalanced_at: float = math.inf
+    # The first reading without a response, and the longest recent wait for one.
+    silent_since: float = math.inf
+    response_s: float = 0.0
+    responded_late_at: float = -math.inf
+    # When the silence is reported next, and when it last was.
+    report_at: float = math.inf
+    reported_at: float = -math.inf
+
+    def note_imbalance(self, now: float) -> bool:
+        """Return whether the imbalance has just become a lasting one."""
+        if now - self.unbalanced_at > PROBATION_S:
+            self.long_unbalanced_at = now + LASTING_IMBALANCE_S
+        before, self.unbalanced_at = self.unbalanced_at, now
+        return before <= self.long_unbalanced_at < now
+
+    def note_response(self, now: float) -> None:
+        if self.silent_since < now:
+            self.response_s = min(SILENT_S, max(self.response_s, now - self.silent_since))
+            self.responded_late_at = now
+        elif now - self.responded_late_at > RECENT_S:
+            self.response_s = 0.0
+        self.silent_since = self.report_at = math.inf
+        self.reported_at = -math.inf
+
+    def note_unanswered_packet(self, round_trip_s: float, now: float) -> None:
+        self.silent_since = min(self.silent_since, now)
+        wait_s = SILENT_S + round_trip_s if round_trip_s > SILENT_S else self.response_s
+        self.report_at = min(self.report_at, max(now + wait_s, self.reported_at + REPEAT_S))
 
 
 class TrafficWatch:
@@ -45,7 +104,7 @@ class TrafficWatch:
 
     def observe(self, counters: Mapping[int, tuple[int, int]], now: float) -> Observation:
         """Take the packets sent to and received from each neighbor so far."""
-        found = Observation([], [], [])
+        found = Observation([], [], [], [])
         known, self._neighbors = self._neighbors, {}
         for address, (sent, received) in counters.items():
             neighbor = self._neighbors[address] = known.get(address) or _Neighbor()
@@ -55,13 +114,15 @@ class TrafficWatch:
             excess = neighbor.excess + (sent - neighbor.sent) - (received - neighbor.received)
             if excess > IN_FLIGHT:
                 found.unbalanced.append(address)
+                if neighbor.note_imbalance(now):
+                    found.long_unbalanced.append(address)
             neighbor.excess = min(max(excess, 0), IN_FLIGHT)
             if received != neighbor.received:
-                neighbor.silent_since = None
-            elif neighbor.silent_since is None:
-                neighbor.silent_since = now if has_sent else None
-            elif now - neighbor.silent_since >= SILENT_S + self._round_trip_s(address):
-                neighbor.silent_since = None
+                neighbor.note_response(now)
+            elif has_sent:
+                neighbor.note_unanswered_packet(self._round_trip_s(address), now)
+            if neighbor.report_at <= now:
+                neighbor.report_at, neighbor.reported_at = math.inf, now
                 found.silent.append(address)
             neighbor.sent, neighbor.received = sent, received
         return found

@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.gossip.core.links.link import MAX_ROUND_TRIP_S, Link, LinkState, Route
+from podwire.agents.gossip.core.links.link import MAX_ROUND_TRIP_S, Link, Route
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -153,14 +153,17 @@ class TunnelMonitor:
     def _observe(self, test: Link, now: float) -> None:
         route = test.route
         if test.answered_at == now:
-            if route in self._overdue and route not in self._failed and route.via == route.target:
+            if test.shows_loss and route not in self._failed and route.via == route.target:
                 self._links.measure(route.via, now)
             self._end(route)
-        elif test.state is not LinkState.DOWN:
+        elif test.is_up:
             if test.overdue_at <= now and route not in self._overdue:
                 self._overdue.add(route)
-                self._links.check(route.via, now)
-                self._check_second_link(route)
+                if route.via == route.target:
+                    self._links.traffic_stopped(route.via, route.family, now)
+                else:
+                    self._links.check(route.via, now)
+                    self._notify_relay(route)
         elif route not in self._failed:
             if not self._is_conclusive(test):
                 self._end(route)
@@ -168,10 +171,6 @@ class TunnelMonitor:
             self._failed.add(route)
             self.has_changes = True
             self._retest_at = min(self._retest_at, now + self._interval_s)
-
-    def _check_second_link(self, route: Route) -> None:
-        if route.via != route.target:
-            self._notify_relay(route)
 
     def get_timer(self) -> float:
         """Return when ``handle_timer`` has something to do."""
@@ -181,7 +180,8 @@ class TunnelMonitor:
         """Retest the routes that have failed."""
         if self._retest_at <= now:
             for route in sorted(self._failed):
-                self._check_second_link(route)
+                if route.via != route.target:
+                    self._notify_relay(route)
                 self._tests[route].check(now)
                 self._pinger.schedule(self._tests[route])
             self._retest_at = now + self._interval_s if self._failed else math.inf

@@ -165,6 +165,8 @@ def test_unbalanced_neighbors_are_preferred_for_twenty_seconds_and_busy_ones_for
 def test_a_missed_probe_measures_a_clean_link_and_only_checks_an_unreliable_one() -> None:
     view = View(4, node(3, lossy=[1]))
     view.links.down.add(4)
+    view.links.neighbor_is_busy(2, 0.0)
+    view.policy.hold_down_s = 0
     for number in (2, 3, 4, 9):
         view.knowledge.probe_missed(node(number), 0.0)
     view.run(2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.gossip.core.links.flaps import MAX_WATCHES, PROBATION_S
+from podwire.agents.gossip.core.links.estimator import PROBATION_S
 from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import LAN, node
 
@@ -24,7 +24,7 @@ def advertised_outage(near: Neighborhood, seconds: float = 5.0) -> None:
 
 def busy(near: Neighborhood, seconds: int) -> None:
     for _ in range(seconds):
-        near.flaps.neighbor_is_busy(2, near.now)
+        near.links.neighbor_is_busy(2, near.now)
         near.run(1)
 
 
@@ -36,10 +36,10 @@ def short_outage(near: Neighborhood) -> None:
 
 
 def watched() -> Neighborhood:
-    """Return a neighborhood in which node 2 carries traffic, and has missed a probe."""
+    """Return a neighborhood in which node 2 carries traffic, and has lost a few pings."""
     near = Neighborhood()
-    near.links.measure(2, near.now)
-    busy(near, 2)
+    near.links.check(2, near.now)
+    short_outage(near)
     return near
 
 
@@ -51,10 +51,10 @@ def test_a_link_is_flapping_after_a_second_outage_within_its_probation(
 ) -> None:
     near = Neighborhood()
     advertised_outage(near)
-    assert not near.flaps.flapping_links()
+    assert not near.advertised("flapping")
     near.run(up_s)
     advertised_outage(near, down_s)
-    assert near.flaps.flapping_links() == flapping
+    assert near.advertised("flapping") == flapping
 
 
 @pytest.mark.parametrize("hold_down_s", [4, 60])
@@ -64,9 +64,9 @@ def test_the_hold_down_has_the_configured_length(hold_down_s: float) -> None:
     advertised_outage(near)
     advertised_outage(near)
     near.run(hold_down_s - 2)
-    assert near.flaps.flapping_links() == {2}
+    assert near.advertised("flapping") == {2}
     near.run(2.5)
-    assert not near.flaps.flapping_links()
+    assert not near.advertised("flapping")
 
 
 def test_without_a_hold_down_no_link_is_ever_advertised_as_flapping() -> None:
@@ -75,14 +75,14 @@ def test_without_a_hold_down_no_link_is_ever_advertised_as_flapping() -> None:
     short_outage(near)
     advertised_outage(near)
     advertised_outage(near)
-    assert not near.flaps.has_changes
+    assert not near.links.costs()
 
 
 def test_repeated_partitions_make_no_link_flapping() -> None:
     near = Neighborhood(3, node(3, down=[2]))
     for _ in range(3):
         advertised_outage(near)
-        assert not near.flaps.flapping_links()
+        assert not near.advertised("flapping")
 
 
 def test_a_peer_that_restarts_repeatedly_has_no_flapping_link() -> None:
@@ -91,7 +91,7 @@ def test_a_peer_that_restarts_repeatedly_has_no_flapping_link() -> None:
         near.cut(2)
         near.silent.clear()
         near.run(2)
-    assert (near.recovered, near.flaps.flapping_links()) == ([2, 2, 2], set())
+    assert (near.recovered, near.advertised("flapping")) == ([2, 2, 2], set())
 
 
 def test_an_idle_link_is_released_without_any_ping() -> None:
@@ -100,7 +100,7 @@ def test_an_idle_link_is_released_without_any_ping() -> None:
     advertised_outage(near)
     near.pinged()
     near.run(LAN.flap_hold_down_s)
-    assert (near.pinged(), near.flaps.flapping_links()) == ([], set())
+    assert (near.pinged(), near.advertised("flapping")) == ([], set())
 
 
 def test_short_outages_keep_a_link_flapping_until_it_passes_a_probation() -> None:
@@ -108,11 +108,11 @@ def test_short_outages_keep_a_link_flapping_until_it_passes_a_probation() -> Non
     for _ in range(5):
         short_outage(near)
         near.run(8)
-        assert near.flaps.flapping_links() == {2}
+        assert near.advertised("flapping") == {2}
     near.run(15)
     near.pinged()
     near.run(10)
-    assert (near.pinged(), near.flaps.flapping_links()) == ([], set())
+    assert (near.pinged(), near.advertised("flapping")) == ([], set())
 
 
 def test_random_loss_and_sudden_latency_are_no_outages() -> None:
@@ -121,27 +121,20 @@ def test_random_loss_and_sudden_latency_are_no_outages() -> None:
     slow.delays[2] = 2.0
     for near in (lossy, slow):
         busy(near, 10)
-        assert not near.flaps.flapping_links()
-
-
-def unbalanced(near: Neighborhood, seconds: int) -> None:
-    for _ in range(seconds):
-        near.flaps.neighbor_is_busy(2, near.now)
-        near.flaps.neighbor_is_unbalanced(2, near.now)
-        near.run(1)
+        assert not near.advertised("flapping")
 
 
 def test_one_way_traffic_costs_one_watch() -> None:
     near = Neighborhood()
-    unbalanced(near, 5)
-    assert not near.pinged()
-    unbalanced(near, 60)
+    near.links.watch(2, near.now)
+    busy(near, 60)
     assert 100 < len(near.pinged()) < 160
 
 
 def test_a_link_without_an_outage_is_watched_only_while_pods_use_it() -> None:
     one_way = Neighborhood()
-    unbalanced(one_way, 8)
+    one_way.links.watch(2, 0.0)
+    busy(one_way, 2)
     for near in (one_way, watched()):
         near.run(1)
         assert near.pinged()
@@ -162,20 +155,12 @@ def test_a_flapping_link_is_watched_although_pods_avoid_it() -> None:
 
 def test_unbalanced_traffic_does_not_count_as_a_first_failure() -> None:
     near = Neighborhood()
-    unbalanced(near, 8)
+    near.links.watch(2, 0.0)
+    busy(near, 2)
     short_outage(near)
-    assert not near.flaps.flapping_links()
+    assert not near.advertised("flapping")
     short_outage(near)
-    assert near.flaps.flapping_links() == {2}
-
-
-def test_only_a_few_links_are_watched_at_a_time() -> None:
-    near = Neighborhood(10)
-    for neighbor in near.links.neighbors():
-        near.flaps.neighbor_is_busy(neighbor, near.now)
-        near.flaps.link_faltered(neighbor, near.now)
-    near.run(2)
-    assert len(set(near.pinged())) == MAX_WATCHES
+    assert near.advertised("flapping") == {2}
 
 
 def test_an_unadvertised_outage_keeps_a_link_flapping() -> None:
@@ -187,12 +172,13 @@ def test_an_unadvertised_outage_keeps_a_link_flapping() -> None:
     near.run(5)
     near.silent.clear()
     near.run(PROBATION_S)
-    assert near.flaps.flapping_links() == {2}
+    assert near.advertised("flapping") == {2}
 
 
 def test_a_forgotten_link_has_no_history() -> None:
     near = Neighborhood()
     advertised_outage(near)
     advertised_outage(near)
-    near.flaps.forget(2)
-    assert not near.flaps.flapping_links()
+    near.links.forget(2, near.now)
+    near.run(0)
+    assert not near.advertised("flapping")

@@ -9,15 +9,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.links.link import Link, LinkPolicy, LinkState, Route
+from podwire.agents.gossip.core.links.link import Link, LinkPolicy, Route
 from podwire.agents.gossip.core.links.pinger import Pinger
-from podwire.agents.gossip.core.links.survey import CLEAN_ANSWERS
 from podwire.agents.gossip.core.settings import GossipSettings
+from tests.support.networks.gossip_links import DOWN, UP, state_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-UP, LOSSY, DOWN = LinkState
 
 
 class Wire:
@@ -28,15 +26,14 @@ class Wire:
         self.now = 0.0
         self.pings = 0
         self.policy = LinkPolicy.of(GossipSettings())
-        self.policy.clean_answers = CLEAN_ANSWERS
         self.link = Link(Route(1), self.policy)
-        self.changes: list[tuple[float, LinkState]] = []
+        self.changes: list[tuple[float, str]] = []
         self._acks: list[tuple[float, int]] = []
         self._pinger = Pinger(self._send)
         self._pinger.add(self.link, self._observe)
 
     @property
-    def states(self) -> list[LinkState]:
+    def states(self) -> list[str]:
         return [state for _, state in self.changes]
 
     def _send(self, route: Route, seq: int) -> None:
@@ -45,15 +42,15 @@ class Wire:
             heapq.heappush(self._acks, (self.now + delay_s, seq))
 
     def _observe(self, link: Link, now: float) -> None:
-        if link.state is not (self.states or [UP])[-1]:
-            self.changes.append((now, link.state))
+        if state_of(link) is not (self.states or [UP])[-1]:
+            self.changes.append((now, state_of(link)))
 
-    def run(self, seconds: int, request: Callable[[Link, float], None] = Link.check) -> None:
-        """Make a request to the link in each second."""
-        for _ in range(seconds):
-            request(self.link, self.now)
+    def run(self, checks: int, pause_s: float = 1.0) -> None:
+        """Check the link repeatedly."""
+        for _ in range(checks):
+            self.link.check(self.now)
             self._pinger.schedule(self.link)
-            self._run_until(self.now + 1)
+            self._run_until(self.now + pause_s)
 
     def _run_until(self, end: float) -> None:
         while True:
@@ -64,11 +61,6 @@ class Wire:
             if ack_at <= self.now:
                 self._pinger.acked(heapq.heappop(self._acks)[1], self.now)
             self._pinger.handle_timer(self.now)
-
-
-def lossy(share: float, seed: int) -> Callable[[], float | None]:
-    rng = random.Random(seed)
-    return lambda: None if rng.random() < share else 0.001
 
 
 def test_a_check_of_a_working_link_is_one_ping() -> None:
@@ -119,38 +111,12 @@ def test_a_short_outage_is_not_loss() -> None:
     assert wire.states == []
 
 
-@pytest.mark.parametrize("share", [0.2, 0.36, 0.5])
-@pytest.mark.parametrize("seed", range(5))
-def test_a_lossy_link_is_found_and_stays_lossy(share: float, seed: int) -> None:
-    wire = Wire(lossy(share, seed))
-    wire.run(120)
-    assert wire.states[-1] is LOSSY
-    assert wire.changes[-1][0] < 40
-
-
-def test_a_single_gap_makes_a_link_lossy_only_in_a_strict_measurement() -> None:
-    for strictly, states in ((False, []), (True, [LOSSY])):
-        results = iter([0.001, None])
-        wire = Wire(lambda results=results: next(results, 0.001))
-        wire.run(1, lambda link, now, strictly=strictly: link.measure(now, strictly=strictly))
-        assert wire.states == states
-
-
-def test_a_lossy_link_recovers_after_many_answers_in_a_row() -> None:
-    wire = Wire(lossy(0.4, seed=1))
-    wire.run(30)
-    wire.round_trip, before = (lambda: 0.001), wire.pings
-    wire.run(5)
-    assert wire.states == [LOSSY, UP]
-    assert wire.pings - before >= CLEAN_ANSWERS - 2
-
-
 @pytest.mark.parametrize("seed", range(5))
 def test_latency_with_jitter_is_not_loss(seed: int) -> None:
     rng = random.Random(seed)
     wire = Wire(lambda: rng.uniform(0.05, 0.6))
-    wire.run(60, Link.measure)
-    assert wire.states == []
+    wire.run(600, pause_s=0.1)
+    assert (wire.states, wire.link.estimate.lost_at) == ([], -math.inf)
 
 
 def test_a_link_with_more_latency_than_the_timeout_is_up_once_its_acks_arrive() -> None:

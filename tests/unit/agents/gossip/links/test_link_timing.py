@@ -6,28 +6,27 @@ import math
 
 import pytest
 
-from podwire.agents.gossip.core.links.link import Link, LinkPolicy, LinkState, Route
+from podwire.agents.gossip.core.links.link import Link, LinkPolicy, Route
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.round_trip import RoundTrip
 from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
 from podwire.agents.gossip.core.settings import PROFILES
-
-UP, LOSSY, DOWN = LinkState
+from tests.support.networks.gossip_links import DOWN, LOSSY, UP, state_of
 
 
 def new_link(**policy) -> Link:
-    """Return a link with a timeout of 6.5 s: it retries after 1 s, and measures every 0.25 s."""
-    return Link(Route(2), LinkPolicy(6.5, **{"clean_answers": 5, **policy}))
+    """Return a link with a timeout of 6.5 s: it retries after 1 s."""
+    return Link(Route(2), LinkPolicy(6.5, **policy))
 
 
 def unanswered_pings(link: Link) -> tuple[list[float], float]:
     """Return the times of the pings until a silent link is down, and the time of that verdict."""
     times = []
-    while link.is_busy:
+    while link.get_timer() < math.inf:
         now = link.get_timer()
         if link.wants_ping(now):
             times.append(link.sent(now).at)
-    assert link.state is DOWN
+    assert state_of(link) is DOWN
     return times, now
 
 
@@ -55,7 +54,7 @@ def test_the_timeout_follows_the_probe_timeout_but_has_a_minimum() -> None:
         (1, 0, True, [10, 12, 14], 16.5),
         (2, 0, False, [10, 12, 14], 23),
         (1, 3, False, [10, 14, 15], 22.5),
-        (1, 16, False, [10, 28, 30], 48.5),
+        (1, 16, False, [10, 27, 29], 48.5),
     ],
 )
 def test_retries_and_the_verdict_allow_for_the_host_s_load_and_the_latency(
@@ -78,14 +77,7 @@ def test_a_ping_is_overdue_after_one_retry_and_its_round_trip() -> None:
     assert (link.overdue_at, link.get_timer()) == (15, 15)
 
 
-def test_a_measurement_retries_without_waiting_for_the_round_trip() -> None:
-    link = new_link()
-    link.round_trip.seconds = 16
-    link.measure(10.0)
-    assert unanswered_pings(link)[0][:3] == [10, 11, 12]
-
-
-@pytest.mark.parametrize(("gap", "retries"), [(1, 14), (3, 22), (30, 100)])
+@pytest.mark.parametrize(("gap", "retries"), [(1, 18), (3, 34), (30, 100)])
 def test_a_link_that_has_lost_pings_may_be_silent_for_longer(gap, retries) -> None:
     link = Link(Route(2), LinkPolicy(timeout_s=3.25))
     now = play(link, "+" + "-" * gap + "+")
@@ -96,46 +88,11 @@ def test_a_link_that_has_lost_pings_may_be_silent_for_longer(gap, retries) -> No
 
 def test_a_missing_answer_counts_as_lost_only_after_the_timeout() -> None:
     link = new_link()
-    link.measure(0.0, strictly=True)
-    link.measure(0.0)
     link.sent(0.0)
     link.answered(link.sent(1.0), 1.0)
-    assert (link.get_timer(), link.wants_ping(6.49), link.state) == (6.5, False, UP)
+    assert (link.get_timer(), link.wants_ping(6.49), link.estimate.loss) == (6.5, False, 0)
     link.wants_ping(6.5)
-    assert link.state is LOSSY
-
-
-@pytest.mark.parametrize(
-    ("results", "state", "is_measuring"),
-    [
-        ("+" * 23, UP, True),
-        ("+" * 24, UP, False),
-        ("-+-+-+", UP, True),
-        ("-+-+-+-+", LOSSY, False),
-        ("---+---+---+", UP, True),
-        ("-+-+" + "+" * 5 + "-+-+", LOSSY, False),
-        ("-+-+" + "+" * 6 + "-+-+", UP, True),
-    ],
-)
-def test_a_gap_outweighs_eight_answers_in_a_measurement(results, state, is_measuring) -> None:
-    link = new_link(clean_answers=40)
-    link.measure(0.0)
-    play(link, results)
-    assert (link.state, link.is_measuring) == (state, is_measuring)
-
-
-def test_a_lossy_link_is_pinged_quickly_after_two_answers_and_is_up_after_enough() -> None:
-    link = new_link()
-    link.measure(0.0, strictly=True)
-    now = play(link, "-+")
-    seen = []
-    for _ in range(4):
-        seen.append((link.state, link.is_busy))
-        now = play(link, "+", now)
-    assert seen == [(LOSSY, False)] + [(LOSSY, True)] * 3
-    assert (link.state, link.is_busy) == (UP, False)
-    link.check(now)
-    assert unanswered_pings(link)[1] == now + 6.5
+    assert link.estimate.loss > 0
 
 
 @pytest.mark.parametrize(("start", "answers"), [(52.0, 10), (52.5, 3)])
@@ -144,18 +101,16 @@ def test_a_link_needs_ten_answers_to_recover_and_three_after_eight_timeouts(star
     link.check(0.0)
     unanswered_pings(link)
     now = play(link, "+" * (answers - 1), start)
-    assert (link.state, link.is_busy) == (DOWN, True)
+    assert (state_of(link), link.get_timer() < math.inf) == (DOWN, True)
     play(link, "+", now)
-    assert link.state is UP
+    assert state_of(link) is UP
 
 
 def test_a_link_that_loses_a_ping_while_it_recovers_is_lossy() -> None:
     link = new_link()
-    link.assume_down()
-    link.measure(0.0)
-    assert not link.is_measuring
+    link.take_down(0.0)
     play(link, "+-+")
-    assert link.state is LOSSY
+    assert state_of(link) is LOSSY
 
 
 def test_a_reopened_link_forgets_its_silence() -> None:
@@ -163,9 +118,9 @@ def test_a_reopened_link_forgets_its_silence() -> None:
     link.check(0.0)
     unanswered_pings(link)
     link.reopen(20.0)
-    assert (link.state, link.get_timer()) == (UP, 20)
+    assert (state_of(link), link.get_timer()) == (UP, 20)
     play(link, "+", 20.0)
-    assert (link.state, link.is_busy) == (UP, False)
+    assert (state_of(link), link.get_timer() < math.inf) == (UP, False)
 
 
 def test_an_ack_counts_once_for_ten_seconds_and_not_after_its_link_was_removed() -> None:
@@ -174,7 +129,7 @@ def test_an_ack_counts_once_for_ten_seconds_and_not_after_its_link_was_removed()
     links = [new_link() for _ in range(3)]
     for link in links:
         pinger.add(link, lambda link, now: answers.append(link.answered_at == now))
-        link.assume_down()
+        link.take_down(0.0)
         link.check(1.0)
         pinger.schedule(link)
     pinger.handle_timer(1.0)
@@ -245,15 +200,15 @@ def test_a_link_is_up_with_one_ack_only_if_its_first_ping_was_delayed_beyond_the
     link.wants_ping(16.5)
     link.answered(pings[ping], pings[ping].at + delay_s)
     link.round_trip.seconds = 0
-    assert (link.state, link.round_trip.allowance_s) == (state, allowance_s)
+    assert (state_of(link), link.round_trip.allowance_s) == (state, allowance_s)
 
 
 def test_a_link_that_is_down_counts_the_late_acks_of_its_recent_pings() -> None:
     link = new_link()
     link.sent(0.0)
-    link.assume_down()
+    link.take_down(0.0)
     pings = [link.sent(now) for now in (100.0, 101.0, 102.0)]
     for ping in pings:
-        assert link.state is DOWN
+        assert state_of(link) is DOWN
         link.answered(ping, 103.0)
-    assert link.state is UP
+    assert state_of(link) is UP

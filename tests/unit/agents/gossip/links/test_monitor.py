@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import math
-import random
-from collections import Counter
-from types import SimpleNamespace
 
 import pytest
 
 from podwire.agents.gossip.core.links.advertiser import Advertiser
-from podwire.agents.gossip.core.links.link import LinkState, Route
-from podwire.agents.gossip.core.links.survey import Survey, clean_answers
+from podwire.agents.gossip.core.links.estimator import PROBATION_S, Cost
+from podwire.agents.gossip.core.links.link import Route
 from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import DEAD, LEFT, SUSPECT, node, report
 
@@ -22,7 +19,7 @@ def test_a_link_that_answers_its_check_changes_nothing() -> None:
     assert (near.links.is_healthy(2), near.links.is_healthy(3)) == (False, True)
     near.run(5)
     assert (near.pinged(), near.answered, near.overdue) == ([2], {2}, {})
-    assert (near.links.is_healthy(2), near.links.round_trip_s(2)) == (True, 0)
+    assert (near.links.is_healthy(2), near.links.round_trip_s(2)) == (True, 0.001)
     assert (near.links.neighbors(), near.take_changes()) == ({2, 3, 4}, False)
 
 
@@ -209,7 +206,9 @@ def test_a_failed_node_is_retested_each_second_until_it_answers() -> None:
     assert [time for time, _ in near.pings] == pytest.approx([1 / 3, 4 / 3, 7 / 3], abs=1e-5)
     near.silent.clear()
     near.run(2)
-    assert (near.recovered, near.links.down, near.links.get_timer()) == ([2], set(), math.inf)
+    assert (near.recovered, near.links.down) == ([2], set())
+    near.run(PROBATION_S)
+    assert near.links.get_timer() == math.inf
 
 
 def test_at_most_twelve_links_a_second_are_retested_in_turn() -> None:
@@ -277,6 +276,18 @@ def test_a_forgotten_link_is_neither_reported_nor_retested_nor_confirmed() -> No
     assert near.links.down_links() == set()
 
 
+def test_a_missing_link_stays_down_without_any_ping() -> None:
+    near = Neighborhood()
+    links = near.links
+    links.set_missing([2], 0.0)
+    for request in (links.forget, links.has_failed, links.heard_from, links.is_alive, links.check):
+        request(2, near.now)
+        near.run(2)
+        assert (links.down_links(), near.pinged()) == ({2}, [])
+    links.set_missing([], near.now)
+    assert links.neighbors() == {2, 3, 4}
+
+
 # -- latency ---------------------------------------------------------------------------------------
 
 
@@ -297,7 +308,7 @@ def test_a_link_is_slow_from_half_a_timeout_and_very_slow_from_one_and_a_half(
 ) -> None:
     links = slow_neighborhood(delay_s).links
     assert links.round_trip_s(2) == pytest.approx(delay_s)
-    assert (links.is_slow(2), links.very_slow) == (is_slow, very_slow)
+    assert (links.is_slow(2), set(links.costs())) == (is_slow, very_slow)
     links.has_failed(2, 4.0)
     assert not links.is_slow(2)
 
@@ -310,18 +321,19 @@ def test_a_very_slow_link_is_retested_until_its_latency_is_half_the_limit(
     near.take_changes()
     near.delays[2] = delay_s
     near.run(20)
-    assert (near.links.very_slow, near.take_changes()) == (very_slow, not very_slow)
+    assert (near.advertised("slow"), near.take_changes()) == (very_slow, not very_slow)
 
 
 def test_a_latency_that_rises_gradually_is_a_change_and_is_retested() -> None:
     near = slow_neighborhood(0.6)
     near.delays[2] = 1.0
     near.links.check(2, near.now)
-    near.run(1.01)
-    assert (near.links.very_slow, near.take_changes()) == ({2}, True)
+    near.run(1.06)
+    assert (near.advertised("slow"), near.take_changes()) == ({2}, True)
     assert near.links.get_timer() < math.inf
     near.links.forget(2, near.now)
-    assert (near.links.very_slow, near.take_changes()) == (set(), True)
+    near.run(0)
+    assert (near.advertised("slow"), near.take_changes()) == (set(), True)
 
 
 def test_on_a_busy_host_no_link_counts_as_very_slow() -> None:
@@ -329,144 +341,28 @@ def test_on_a_busy_host_no_link_counts_as_very_slow() -> None:
     near.policy.patience, near.delays[2] = 2.0, 1.0
     near.links.check(2, 0.0)
     near.run(4)
-    assert near.links.very_slow == set()
-
-
-# -- loss ------------------------------------------------------------------------------------------
-
-
-def test_a_lossy_link_is_advertised_once_a_survey_has_found_the_others_clean() -> None:
-    near = Neighborhood(5)
-    near.cut(5)
-    near.pings.clear()
-    near.degrade(2)
-    assert (near.links.lossy_links(), near.take_changes()) == (set(), True)
-    near.run(1.5)
-    pings = Counter(near.pinged())
-    assert (pings[3], pings[4]) == (40, 40)
-    assert (near.take_changes(), near.links.lossy_links()) == (True, {2})
-
-    near.lossy.clear()
-    near.run(5)
-    assert (near.take_changes(), near.links.lossy_links()) == (True, set())
-
-
-def test_during_a_survey_a_link_that_is_avoided_already_stays_avoided() -> None:
-    near = Neighborhood(4, node(1, down=[2, 3]))
-    near.degrade(2)
-    assert near.links.lossy_links() == {2}
-
-
-def test_a_survey_is_valid_for_thirty_seconds_or_until_no_link_is_lossy() -> None:
-    def surveys_again(pause_s: float, *, heals: bool = False) -> bool:
-        near = Neighborhood(4)
-        near.degrade(2)
-        near.run(2)
-        if heals:
-            near.links.forget(2, near.now)
-        near.run(pause_s)
-        near.degrade(3)
-        return not near.links.is_healthy(4)
-
-    assert not surveys_again(25)
-    assert surveys_again(28)
-    assert surveys_again(0, heals=True)
-
-
-def test_under_uniform_loss_no_link_is_advertised_until_one_is_proven_clean() -> None:
-    near = Neighborhood(4)
-    near.lossy.update([2, 3, 4])
-    near.degrade(2)
-    near.run(3)
-    assert (near.links.lossy, near.links.lossy_links()) == ({2, 3, 4}, set())
-    assert near.policy.clean_answers == 160
-
-    near.update(node(5))
-    near.links.measure(5, near.now)
-    near.take_changes()
-    near.run(3.9)
-    assert (near.take_changes(), near.links.lossy_links()) == (False, set())
-    near.run(0.2)
-    assert (near.take_changes(), near.links.lossy_links()) == (True, {2, 3, 4})
-    near.links.measure(5, near.now)
-    assert near.links.lossy_links() == {2, 3, 4}
-
-
-@pytest.mark.parametrize(("size", "pings"), [(4, 24), (3, 40)])
-def test_a_measurement_is_strict_if_most_working_links_are_lossy(size, pings) -> None:
-    near = Neighborhood(size, node(9))
-    near.cut(9)
-    near.degrade(2)
-    near.run(2)
-    # With n3 gone, one of one or two working links is lossy.
-    near.update(node(3, LEFT))
-    near.pings.clear()
-    near.links.measure(4, near.now)
-    near.run(1.5)
-    assert near.pinged().count(4) == pings
-
-
-def test_among_lossy_links_one_that_recovers_is_measured() -> None:
-    near = Neighborhood(4)
-    near.cut(4)
-    near.lossy.add(3)
-    near.degrade(2)
-    near.run(6)
-    near.silent.clear()
-    near.run(1.2)
-    assert (near.recovered, near.links.is_healthy(4)) == ([4], False)
-
-
-def test_the_more_links_are_lossy_the_more_answers_prove_one_clean() -> None:
-    cases = [(0, 0), (0, 5), (1, 5), (2, 5), (5, 5), (2, 2), (2, 8)]
-    assert [clean_answers(*case) for case in cases] == [40, 40, 40, 70, 160, 160, 58]
-
-
-@pytest.mark.parametrize(("first_result", "total"), [(LinkState.UP, 8), (LinkState.LOSSY, 10)])
-def test_a_survey_ends_after_eight_clean_links_but_covers_all_after_a_lossy_one(
-    first_result, total
-) -> None:
-    started = []
-
-    def measure(address: int, now: float):
-        if address % 2:
-            return None
-        started.append(SimpleNamespace(route=Route(address), state=LinkState.UP, is_measuring=True))
-        return started[-1]
-
-    survey = Survey(measure, random.Random(0))
-    for _ in range(2):
-        started.clear()
-        survey.start(range(20), 0.0)
-        assert len(started) == 8
-        started[0].state = first_result
-        for link in started:
-            survey.link_changed(link, 0.0)
-            assert (survey.is_running, survey.is_waiting_for(link.route.target)) == (True, True)
-            link.is_measuring = False
-            survey.link_changed(link, 0.0)
-        assert (len(started), survey.is_running) == (total, False)
+    assert near.advertised("slow") == set()
 
 
 # -- the report ------------------------------------------------------------------------------------
 
 
 def advertiser_of(near: Neighborhood) -> Advertiser:
-    return Advertiser(near.graph, near.policy, near.links, near.tunnels, near.flaps)
+    return Advertiser(near.graph, near.policy, near.links, near.tunnels)
 
 
-def test_changes_are_collected_for_50_ms_and_updates_keep_a_pause() -> None:
+def test_changes_are_collected_for_5_ms_and_updates_keep_a_pause() -> None:
     near = Neighborhood(20)
     advertiser = advertiser_of(near)
     advertiser.collect_changes(0.0)
     assert (advertiser.update_at, advertiser.has_changes) == (math.inf, False)
-    for now, monitor in ((1.0, near.links), (1.02, near.tunnels)):
+    for now, monitor in ((1.0, near.links), (1.002, near.tunnels)):
         monitor.has_changes = True
         assert advertiser.has_changes
         advertiser.collect_changes(now)
-        assert (advertiser.update_at, advertiser.has_changes) == (1.05, False)
+        assert (advertiser.update_at, advertiser.has_changes) == (1.005, False)
 
-    near.links.very_slow.add(2)
+    near.links.costs()[2] = Cost(is_slow=True)
     assert (advertiser.update(1.05), advertiser.update(1.1)) == (True, False)
     near.links.has_changes = True
     advertiser.collect_changes(1.1)
@@ -476,7 +372,7 @@ def test_changes_are_collected_for_50_ms_and_updates_keep_a_pause() -> None:
 def test_a_report_waits_for_a_sweep_and_for_links_that_recover_together() -> None:
     near = Neighborhood()
     advertiser = advertiser_of(near)
-    near.links.very_slow.add(9)
+    near.links.costs()[9] = Cost(is_slow=True)
     near.links.sweep(0.0)
     assert not advertiser.update(0.0)
     near.run(0.1)
@@ -489,21 +385,13 @@ def test_each_link_is_reported_with_its_worst_problem() -> None:
     near = Neighborhood(6)
     near.links.down_links = lambda: frozenset([2])
     near.tunnels.without_tunnel = lambda: frozenset([2, 3])
-    near.links.lossy_links = lambda: frozenset([2, 3, 4])
     near.tunnels.not_forwarding = lambda: frozenset([2, 3, 4, 5])
-    near.links.very_slow = {2, 4}
+    worst = Cost(is_lossy=True, is_slow=True)
+    near.links.costs = lambda: {2: worst, 3: Cost(is_lossy=True), 4: worst}
     advertiser = advertiser_of(near)
     advertiser.update(0.0)
     expected = report(down=[2], no_tunnel=[3], lossy=[4], no_forwarding=[5], slow=[4])
     assert advertiser.report == expected
-
-
-def test_a_survey_is_a_change_only_when_it_ends() -> None:
-    near = Neighborhood()
-    near.degrade(2)
-    near.take_changes()
-    near.run(0.5)
-    assert not near.take_changes()
 
 
 def test_a_report_omits_a_tunnel_whose_node_has_failed() -> None:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.gossip.core.links.traffic import TrafficWatch
+from podwire.agents.gossip.core.links.traffic import ReadingPace, TrafficWatch
 
 
 @pytest.mark.parametrize(
     ("counters", "busy", "silent"),
     [
         pytest.param([(1, 1), (2, 2), (3, 3)], [0, 1, 2], [], id="answered"),
-        pytest.param([(1, 0), (1, 1), (1, 1)], [0], [], id="answered late"),
-        pytest.param([(1, 0), (1, 0), (1, 0), (1, 0)], [0], [1], id="one lost packet"),
-        pytest.param([(1, 0), (2, 0), (3, 0), (4, 0)], [0, 1, 2, 3], [1, 3], id="one-way"),
+        pytest.param([(1, 0), (1, 1), (2, 1), (2, 2)], [0, 2], [0], id="late twice"),
+        pytest.param([(1, 0), (1, 0), (1, 0), (1, 0)], [0], [0], id="one lost packet"),
+        pytest.param([(1, 0), (2, 0), (3, 0), (4, 0)], [0, 1, 2, 3], [0, 2], id="one-way"),
         pytest.param([(0, 1), (0, 1), (0, 1)], [], [], id="only received"),
     ],
 )
@@ -47,3 +47,16 @@ def test_a_neighbor_is_unbalanced_if_it_returns_fewer_packets_than_it_gets(
     watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
     seen = [watch.observe({7: pair}, now=0.2 * step) for step, pair in enumerate(counters)]
     assert [step for step, each in enumerate(seen) if each.unbalanced == [7]] == unbalanced
+
+
+def test_a_lasting_imbalance_is_reported_once() -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
+    seconds = [*range(1, 30), *range(50, 60)]
+    assert [at for at in seconds if watch.observe({7: (5 * at, 0)}, at).long_unbalanced] == [7, 56]
+
+
+@pytest.mark.parametrize(("packets", "pause_s"), [(0, 0.2), (1, 0.2), (2, 0.1), (500, 0.03)])
+def test_counters_are_read_about_once_for_each_packet(packets: int, pause_s: float) -> None:
+    pace = ReadingPace()
+    pace.next_pause_s(1, 0.0)
+    assert pace.next_pause_s(1 + packets, 0.2) == pause_s

@@ -66,6 +66,7 @@ def test_a_tunnel_is_blamed_after_two_timeouts_and_retested_until_it_works() -> 
 
 def test_a_tunnel_that_answers_only_a_retry_has_its_link_measured_once() -> None:
     near = with_blocked_tunnel()
+    near.links.neighbor_is_busy(2, 0.0)
     near.run(0.15)
     near.blocked.clear()
     near.run(2)

@@ -1,0 +1,64 @@
+"""A witness shortens the wait for a cut, but takes no stall or delay for one."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.agents.gossip.core.links.link import Route
+from tests.routing_judge.changes import Flow
+from tests.routing_judge.graph import Graph, both_ways
+from tests.routing_judge.network import Network
+from tests.routing_judge.traffic import start_flow
+from tests.support.networks.gossip_links import Neighborhood
+from tests.support.networks.gossip_values import node
+
+
+def with_busy_link() -> Network:
+    network = Network(Graph(3), seed=1)
+    network.start_all()
+    start_flow(network, Flow(0, 1, interval_s=0.02))
+    network.run_until(4)
+    return network
+
+
+def test_both_ends_of_a_busy_link_have_a_detour_within_400_ms() -> None:
+    network = with_busy_link()
+    network.graph.cuts.update(both_ways([(0, 1)]))
+    network.run_until(4.4)
+    network.refresh_routes()
+    assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (2, 2)
+
+
+@pytest.mark.parametrize("outward_s", [0.0, 0.28, 0.3, 0.31, 0.33, 0.6])
+def test_a_sudden_round_trip_of_600_ms_causes_no_report(outward_s: float) -> None:
+    network = with_busy_link()
+    network.graph.latency_s.update({(0, 1): outward_s, (1, 0): 0.6 - outward_s})
+    network.run_until(6)
+    assert network.link_updates == 0
+
+
+def test_a_silence_costs_two_notices_through_a_common_neighbor() -> None:
+    near = Neighborhood(4, node(3, down=[2]))
+    near.silent.add(2)
+    near.links.traffic_stopped(2, 6, 0.0)
+    near.run(3)
+    assert near.notices == [(0, Route(2, 4, 6)), (0.29, Route(2, 4, 6))]
+
+
+@pytest.mark.parametrize(("apart_s", "down"), [(0.001, set()), (0.29, {2})])
+def test_notices_that_have_queued_during_a_stall_prove_nothing(apart_s, down) -> None:
+    near = Neighborhood()
+    near.silent.add(2)
+    near.links.take_notice(2, 0.0)
+    near.run(apart_s)
+    near.links.take_notice(2, near.now)
+    assert near.links.down_links() == down
+
+
+@pytest.mark.parametrize(("silent", "is_sweeping"), [({2}, False), ({2, 3}, True)])
+def test_a_second_silent_link_starts_a_sweep_early(silent, is_sweeping) -> None:
+    near = Neighborhood()
+    near.silent.update(silent)
+    near.links.traffic_stopped(2, 4, 0.0)
+    near.run(0.06)
+    assert near.links.is_sweeping is is_sweeping
