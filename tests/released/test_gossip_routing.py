@@ -11,7 +11,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
+from podwire.agents.gossip.core.links.paths import last_hops
+from podwire.agents.gossip.core.links.report import Report, parse_report, with_report
 from podwire.agents.gossip.core.serf.member import SerfMember
+from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.tags import NodeTags, emit_tags, parse_tags
 from tests.released.checkout import export
@@ -19,7 +22,7 @@ from tests.routing_judge.changes import Flow
 from tests.routing_judge.families import cuts_of
 from tests.routing_judge.graph import Graph, both_ways
 from tests.routing_judge.network import Network
-from tests.routing_judge.observation import name_of
+from tests.routing_judge.observation import follow_routes, name_of
 from tests.routing_judge.traffic import start_flow
 
 if TYPE_CHECKING:
@@ -30,8 +33,8 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 PACKAGE = "gossip_0_3_0"
-LINK_STATE_PACKAGE = "gossip_0_4_0"
-RELEASES = {PACKAGE: "9278417b", LINK_STATE_PACKAGE: "fefc9292"}
+LINK_STATE_RELEASES = {"gossip_0_4_0": "fefc9292", "gossip_0_5_0": "49519e7b"}
+RELEASES = {PACKAGE: "9278417b", **LINK_STATE_RELEASES}
 NODES = 6
 PAIRS = list(itertools.combinations(range(NODES), 2))
 SAMPLES = 40
@@ -110,15 +113,15 @@ class ReleasedNode:
 
 
 class LinkStateNode(ReleasedNode):
-    """A member of 0.4.0, which routes by itself."""
+    """A member of 0.4.0 or 0.5.0, which routes by itself."""
 
-    def __init__(self, name: str, ip: int, **options: Any) -> None:
-        streams = importlib.import_module(f"{LINK_STATE_PACKAGE}.streams")
+    def __init__(self, package: str, name: str, ip: int, **options: Any) -> None:
+        streams = importlib.import_module(f"{package}.streams")
         options["expected"] = [
             streams.MemberRecord(*record)._replace(state=streams.MemberState.ALIVE)
             for record in options["expected"]
         ]
-        member_class = importlib.import_module(f"{LINK_STATE_PACKAGE}.serf.member").SerfMember
+        member_class = importlib.import_module(f"{package}.serf.member").SerfMember
         self._member = member_class(name, ip, **options)
 
     @property
@@ -131,17 +134,9 @@ class LinkStateNode(ReleasedNode):
 
 def path(network: Network, old: Collection[int], source: int, target: int) -> list[int]:
     """Return the nodes that a packet visits, or [] if it is lost."""
-    nodes = [source]
-    while nodes[-1] != target:
-        here = nodes[-1]
-        hop = network.hosts[here].routes.get(target)
-        if hop is None or hop in nodes or (here, hop) in network.graph.cuts:
-            return []
-        if here in old and here != source and hop != target:
-            # 0.3.0 drops a packet that would take a second detour.
-            return []
-        nodes.append(hop)
-    return nodes
+    nodes = follow_routes(network, source, target)
+    # 0.3.0 drops a packet that would take a second detour.
+    return [] if any(relay in old for relay in nodes[1:-2]) else nodes
 
 
 def delivered_share(cuts: Collection[Link], old: Collection[int], seed: int) -> float:
@@ -184,9 +179,14 @@ def test_a_mixed_cluster_delivers_as_much_as_the_release(family: str) -> None:
 
 @pytest.mark.parametrize("family", ["line", "star"])
 @pytest.mark.parametrize("old", [(0, 2, 4), (1, 3, 5)])
-def test_nodes_of_0_4_0_take_part_in_a_recovery(family: str, old: tuple[int, ...]) -> None:
+@pytest.mark.parametrize("package", LINK_STATE_RELEASES)
+def test_released_nodes_take_part_in_a_recovery(
+    package: str, family: str, old: tuple[int, ...]
+) -> None:
     def create(name: str, ip: int, **options: Any) -> Any:
-        return (LinkStateNode if name in map(name_of, old) else SerfMember)(name, ip, **options)
+        if name in map(name_of, old):
+            return LinkStateNode(package, name, ip, **options)
+        return SerfMember(name, ip, **options)
 
     network = Network(Graph(NODES), seed=1, member_class=create)
     network.start_all()
@@ -200,3 +200,58 @@ def test_nodes_of_0_4_0_take_part_in_a_recovery(family: str, old: tuple[int, ...
     network.graph.cuts.clear()
     network.run_until(13)
     assert not any(host.member.next_hops or host.failed for host in network.hosts.values())
+
+
+@pytest.mark.parametrize("other", [*LINK_STATE_RELEASES, "hops"])
+def test_latency_counts_only_while_all_nodes_advertise_it(other: str) -> None:
+    """By latency, 0 sends to 2 through 1.  By hops, 1 sends to 2 through 0, which would loop."""
+    counting_hops = {"node-1"}
+
+    def create(name: str, ip: int, **options: Any) -> Any:
+        if name not in counting_hops:
+            return SerfMember(name, ip, settings=GossipSettings(metric="latency"), **options)
+        if other in LINK_STATE_RELEASES:
+            return LinkStateNode(other, name, ip, **options)
+        return SerfMember(name, ip, **options)
+
+    def settled_paths() -> list[list[int]]:
+        network.run_until(network.now + 25)
+        network.refresh_routes()
+        for one, another in itertools.combinations(range(graph.size), 2):
+            there = follow_routes(network, one, another)
+            assert there
+            assert there[::-1] == follow_routes(network, another, one)
+        return [follow_routes(network, source, 2) for source in (0, 1)]
+
+    graph = Graph(4, cuts={*both_ways([(1, 2), (0, 3)])}, latency_s={(0, 2): 0.1})
+    network = Network(graph, seed=1, member_class=create)
+    network.start_all()
+    assert settled_paths() == [[0, 2], [1, 0, 2]]
+    counting_hops.clear()
+    network.restart(1)
+    assert settled_paths() == [[0, 1, 3, 2], [1, 3, 2]]
+    counting_hops.add("node-1")
+    network.restart(1)
+    assert settled_paths() == [[0, 2], [1, 0, 2]]
+
+
+@pytest.mark.parametrize("package", LINK_STATE_RELEASES)
+def test_a_release_computes_the_same_paths_from_todays_reports(package: str) -> None:
+    released_parse = importlib.import_module(f"{package}.links.report").parse_report
+    released_hops = importlib.import_module(f"{package}.links.paths").last_hops
+    rng, nodes = random.Random(package), range(1, 9)
+
+    def some(most: int) -> frozenset[int]:
+        return frozenset(rng.sample(nodes, rng.randint(0, most)))
+
+    for _ in range(100):
+        metas, suspected = {}, some(2)
+        for node in nodes:
+            times = None if node == 1 else {peer: rng.randint(2, 500) for peer in some(8)}
+            report = Report(some(4), some(3), some(2), some(1), round_trips=times)
+            metas[node] = with_report(emit_tags({}), report, node)
+        theirs = {node: released_parse(meta) for node, meta in metas.items()}
+        ours = {node: parse_report(meta) for node, meta in metas.items()}
+        assert last_hops(2, ours, suspected=suspected) == released_hops(
+            2, theirs, suspected=suspected
+        )

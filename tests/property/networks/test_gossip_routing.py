@@ -57,7 +57,7 @@ def test_a_flapping_link_is_avoided_until_it_is_stable(flap: Flap) -> None:
 
 @pytest.mark.slow
 def test_the_metric_latency_keeps_the_fastest_paths_while_links_change() -> None:
-    assert_passes(0, 5, "mesh", "links", "latency")
+    assert_passes(0, 4, "mesh", "links", "latency")
 
 
 def test_the_judge_fails_a_slow_path_with_the_metric_latency() -> None:

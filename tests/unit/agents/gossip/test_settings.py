@@ -92,6 +92,7 @@ def test_the_smallest_suspicion_multiplier_expects_no_confirmation() -> None:
         ("encryption: [5]", r"network\.encryption: expected"),
         ("encryption: []", r"network\.encryption: the list is empty"),
         ("profile: slow", r"network\.profile: 'slow' is not one of lan, wan, local, fast"),
+        ("behavior: memberlist, metric: latency", r"network\.metric: has no effect"),
         ("behavior: memberlist, flapHoldDown: 5s", r"network\.flapHoldDown: has no effect"),
         ("serf: maybe", r"network\.serf: expected true or false"),
         ("probeInterval: 2", r"network\.probeInterval: 2 is not a duration: the unit is missing"),

@@ -14,9 +14,14 @@ NODES = range(1, 7)
 SETS = [frozenset(each) for size in range(4) for each in itertools.combinations(NODES, size)]
 PEERS = st.sampled_from(SETS)
 FEW_PEERS = st.sampled_from([each for each in SETS if len(each) <= 1])
-REPORT = st.builds(Report, PEERS, FEW_PEERS, FEW_PEERS, FEW_PEERS)
+REPORT = st.builds(Report, PEERS, FEW_PEERS, FEW_PEERS, FEW_PEERS, round_trips=st.none())
 REPORTS = st.fixed_dictionaries(dict.fromkeys(NODES, REPORT))
-ONLY_CUTS = st.fixed_dictionaries(dict.fromkeys(NODES, st.builds(Report, PEERS)))
+TIMES = st.dictionaries(st.sampled_from(NODES), st.sampled_from([2, 3, 5, 40, 9999]))
+TIMED_REPORT = st.builds(Report, FEW_PEERS, FEW_PEERS, round_trips=TIMES)
+TIMED_REPORTS = st.fixed_dictionaries(dict.fromkeys(NODES, TIMED_REPORT))
+ONLY_CUTS = st.fixed_dictionaries(
+    dict.fromkeys(NODES, st.builds(Report, PEERS, round_trips=st.none()))
+)
 
 
 def path(reports: dict[int, Report], source: int, target: int, **options: object) -> list[int]:
@@ -36,7 +41,7 @@ def path(reports: dict[int, Report], source: int, target: int, **options: object
 
 def cost(reports: dict[int, Report], suspected: frozenset[int], nodes: list[int]) -> tuple | None:
     """Return the tiers of a path's cost, or None if one of its links is down."""
-    unusable = lossy = 0
+    unusable = lossy = ms = 0
     for one, other in itertools.pairwise(nodes):
         if other in reports[one].down or one in reports[other].down:
             return None
@@ -44,13 +49,24 @@ def cost(reports: dict[int, Report], suspected: frozenset[int], nodes: list[int]
             unusable += 1
         elif other in reports[one].lossy or one in reports[other].lossy:
             lossy += 1
+        if all(report.round_trips is not None for report in reports.values()):
+            ms += max(
+                reports[one].round_trips.get(other, 1), reports[other].round_trips.get(one, 1)
+            )
     relays = nodes[1:-1]
     for relay in relays:
         unusable += any(relay in report.no_forwarding for report in reports.values())
-    return unusable, len(suspected & {*relays}), lossy, len(relays), sorted(relays, reverse=True)
+    return (
+        unusable,
+        len(suspected & {*relays}),
+        lossy,
+        ms,
+        len(relays),
+        sorted(relays, reverse=True),
+    )
 
 
-@given(REPORTS, FEW_PEERS)
+@given(REPORTS | TIMED_REPORTS, FEW_PEERS)
 def test_packets_take_the_cheapest_path(
     reports: dict[int, Report], suspected: frozenset[int]
 ) -> None:
@@ -64,7 +80,7 @@ def test_packets_take_the_cheapest_path(
     assert (cost(reports, suspected, taken) if taken else None) == cheapest
 
 
-@given(ONLY_CUTS)
+@given(ONLY_CUTS | TIMED_REPORTS)
 def test_replies_take_the_same_relays(reports: dict[int, Report]) -> None:
     assert path(reports, 1, 6) == path(reports, 6, 1)[::-1]
 

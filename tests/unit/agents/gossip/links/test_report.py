@@ -72,3 +72,34 @@ def test_a_malformed_report_counts_as_none(text: str) -> None:
 def test_a_problem_of_a_later_release_is_skipped() -> None:
     report = parse_report(emit_tags({"links": "narrow:127.5.1.2/1 lossy:127.5.1.1/1"}))
     assert report == Report(lossy=frozenset({FIRST}))
+
+
+@pytest.mark.parametrize(
+    ("round_trips", "text"),
+    [({}, "rtt:0.0.0.0/0"), ({FIRST + 4: 7, FIRST + 2: 40}, "rtt-40-7:127.5.1.3/5")],
+)
+def test_round_trips_are_in_the_order_of_their_addresses(round_trips: dict, text: str) -> None:
+    meta = with_report(META, Report(round_trips=round_trips))
+    assert parse_tags(meta)["links"] == text
+    assert parse_report(meta) == Report(round_trips=round_trips)
+
+
+@pytest.mark.parametrize("kind", ["rtt-4", "rtt-4-5-6", "rtt-4-x", "rtt-4--5"])
+def test_each_address_needs_one_round_trip(kind: str) -> None:
+    assert parse_report(emit_tags({"links": f"{kind}:127.5.1.3/5"})) is None
+
+
+def test_every_link_of_100_distant_nodes_is_listed_by_one_of_its_ends() -> None:
+    nodes, links = frozenset(range(FIRST, FIRST + 100)), set()
+    for own in nodes:
+        report = Report(lossy=nodes, slow=nodes, round_trips=dict.fromkeys(nodes - {own}, 2500))
+        advertised = parse_report(with_report(META, report, own))
+        assert advertised.groups() == report.groups()
+        links.update(frozenset((own, peer)) for peer in advertised.round_trips)
+    assert len(links) == 100 * 99 // 2
+
+
+def test_a_node_without_room_for_its_round_trips_counts_hops_and_keeps_its_problems() -> None:
+    down, round_trips = frozenset({FIRST + 1}), dict.fromkeys(range(FIRST + 2, FIRST + 300), 250)
+    meta = with_report(META, Report(down, round_trips=round_trips), FIRST)
+    assert parse_report(meta) == Report(down)
