@@ -5,6 +5,7 @@
 Both run at the same time, and babeld has about as much idle traffic as gossip.  In each trial,
 another pair of nodes exchanges echoes, and its link is cut and then repaired.  The outage begins
 with the first lost echo, so the time that it takes to inject the cut does not count.
+The host must be idle: an echo that waits a second for the CPU counts as lost.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 
 MESH: Final = Graph("mesh", 8, full_mesh(range(8)))
 # The time between two echoes, which is the resolution of the result.
-PERIOD_S: Final = 0.01
+PERIOD_S: Final = 0.02
 # Longer than gossip's grace period after its start, and than babeld's history of hellos.
 WARM_UP_S: Final = 10.0
 # For the previous trial's link to be in use again.
