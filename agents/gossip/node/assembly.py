@@ -138,6 +138,7 @@ class GossipNode(NodeNetwork):
             }
         self._planned = planned
         self._has_run = False
+        self._started_at = 0.0
         self._watchers: list[Any] = []
         self._routes = PodRoutes(
             config.name, network.pod_cidr, network.subnet_len, network.subnet6_of
@@ -237,7 +238,7 @@ class GossipNode(NodeNetwork):
         if self._has_run:
             self._restart()
         else:
-            self._has_run = True
+            self._has_run, self._started_at = True, self._now()
             self._dataplane.start()
             if not self._checks_peers or not self._addresses.others():
                 self._subnets.start(self._now(), is_planned=not self._checks_peers)
@@ -472,7 +473,7 @@ class GossipNode(NodeNetwork):
         faults += self._log.warnings()
         faults += reports.path_faults(self._member, graph.unlinked_from(own) if graph else ())
         if self._network.settings.measures_latency:
-            faults += reports.metric_faults(self._member)
+            faults += reports.metric_faults(self._member, self._now() - self._started_at)
         if not self._member.report_fits:
             faults.append(
                 "its tags leave no room to advertise all broken links, so detours may be missing; "

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.agents.gossip.core.links.report import NO_PROBLEMS, LinkProblem, parse_report
 from podwire.agents.gossip.core.member import GONE
+from podwire.agents.gossip.core.members import START_EACH_S, START_S
 from podwire.agents.gossip.core.narration import round_trips_of
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
@@ -127,8 +128,11 @@ def path_faults(membership: Membership, unlinked: Container[str] = ()) -> list[s
     return faults
 
 
-def metric_faults(membership: Membership) -> list[str]:
+def metric_faults(membership: Membership, running_s: float) -> list[str]:
     """Report the nodes that keep one with the metric ``latency`` from using it."""
+    # A new cluster starts with planned records, which have no metric.
+    if running_s < START_S + START_EACH_S * len(membership.members()):
+        return []
     names = [
         member.name
         for member in membership.members()

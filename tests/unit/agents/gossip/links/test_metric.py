@@ -53,7 +53,7 @@ def test_a_faster_relay_has_a_reason_and_is_no_fault() -> None:
     member = first_node()
     assert events_of(member, PathChanged) == [PathChanged("n3", "n2", REASON)]
     assert path_change(member, "n3", "n2") == f"n3 is reachable through n2; that is {REASON}"
-    assert path_faults(member) == metric_faults(member) == []
+    assert path_faults(member) == metric_faults(member, running_s=60) == []
     assert relayed_pairs(2, member.members()) == [("n1", "n3")]
 
 
@@ -69,7 +69,8 @@ def test_a_node_that_counts_hops_ends_the_detour_and_is_named() -> None:
     member = first_node()
     learn(member, timed(2, None, incarnation=2))
     assert (member.next_hops, member.fastest_paths) == ({}, {})
-    (fault,) = metric_faults(member)
+    assert metric_faults(member, running_s=1) == []
+    (fault,) = metric_faults(member, running_s=60)
     assert fault.startswith("paths ignore latency without the round trips of n2;")
 
 
