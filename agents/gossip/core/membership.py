@@ -355,7 +355,9 @@ class Membership:
             self._take(message, ip, port, now)
             if self._table.changes:
                 self._take_changes(now, ip)
-        self._prober.use_time(now)
+        # Link tests follow the start of a stall, when an early probe is likeliest to fail.
+        if not any(isinstance(each, Ping) and each.is_link_test for each in messages):
+            self._prober.use_time(now)
         self._follow_changes(now)
         if self._events:
             self._size = self._table.size(now)

@@ -5,8 +5,11 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.gossip.core.links.link import Route
+from podwire.agents.gossip.core.membership import PORT
+from podwire.agents.gossip.core.messages import Ping, emit_message
 from tests.routing_judge.changes import Flow
 from tests.routing_judge.graph import Graph, both_ways
+from tests.routing_judge.host import FIRST_IP
 from tests.routing_judge.network import Network
 from tests.routing_judge.traffic import start_flow
 from tests.support.networks.gossip_links import Neighborhood
@@ -62,3 +65,12 @@ def test_a_second_silent_link_starts_a_sweep_early(silent, is_sweeping) -> None:
     near.links.traffic_stopped(2, 4, 0.0)
     near.run(0.06)
     assert near.links.is_sweeping is is_sweeping
+
+
+@pytest.mark.parametrize("is_link_test", [False, True])
+def test_a_link_test_brings_no_probe_forward(is_link_test: bool) -> None:
+    member = with_busy_link().hosts[2].member
+    probe_at = member.get_timer()
+    ping = emit_message(Ping(7, member.own.name, is_link_test=is_link_test))
+    member.receive_datagram(ping, FIRST_IP, PORT, now=probe_at - 0.01)
+    assert (member.get_timer() == probe_at) is is_link_test
