@@ -80,7 +80,8 @@ class _Neighbor:
         return before <= self.long_unbalanced_at < now
 
     def note_response(self, now: float) -> None:
-        if self.silent_since < now:
+        # A longer silence was an outage or an idle period, and says nothing about response times.
+        if 0 < now - self.silent_since <= RECENT_S:
             self.response_s = min(SILENT_S, max(self.response_s, now - self.silent_since))
             self.responded_late_at = now
         elif now - self.responded_late_at > RECENT_S:

@@ -26,6 +26,14 @@ def test_a_neighbor_is_silent_if_it_sends_nothing_after_a_packet(
     assert [step for step, each in enumerate(seen) if each.silent == [7]] == silent
 
 
+@pytest.mark.parametrize(("response_at", "silent"), [(0.1, []), (120.0, [7])])
+def test_an_old_outage_is_no_slow_response(response_at: float, silent: list[int]) -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
+    watch.observe({7: (1, 0)}, 0.0)
+    watch.observe({7: (2, 1)}, response_at)
+    assert watch.observe({7: (3, 1)}, response_at + 1).silent == silent
+
+
 def test_a_slow_link_may_be_silent_for_its_round_trip() -> None:
     watch = TrafficWatch(round_trip_s=lambda neighbor: 0.6)
     silent = [bool(watch.observe({7: (1, 0)}, now=0.2 * step).silent) for step in range(5)]
