@@ -145,8 +145,8 @@ class Neighborhood:
     def link_overdue(self, address: int, now: float) -> None:
         self.overdue.setdefault(address, now)
 
-    def send_notice(self, route: Route) -> None:
-        self.notices.append((round(self.now, 6), route))
+    def send_notice(self, routes: list[Route]) -> None:
+        self.notices.extend((round(self.now, 6), route) for route in routes)
 
     def link_recovered(self, address: int, now: float) -> None:
         self.recovered.append(address)

@@ -116,6 +116,8 @@ class Link:
         self.pinged_at = self.answered_at = self.down_at = -math.inf
         # When a ping or an ack last arrived over the link, and the first notice after that.
         self.heard_at = self.notified_at = -math.inf
+        # The sequence number of that notice.
+        self.notice_seq = 0
         # When pods last sent packets over the link, and when their responses last stopped.
         self.used_at = self.interrupted_at = -math.inf
         # The time of the first ping since the last answer.

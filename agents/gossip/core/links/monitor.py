@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from podwire.agents.gossip.core.links.link import Link, Route
 from podwire.agents.gossip.core.links.retests import Retests
 from podwire.agents.gossip.core.links.sampler import Sampler
-from podwire.agents.gossip.core.links.witness import Witnesses
+from podwire.agents.gossip.core.links.witness import MAX_WITNESSES, Witnesses
 
 if TYPE_CHECKING:
     import random
@@ -53,8 +53,8 @@ class LinkListener(Protocol):
     def link_overdue(self, address: int, now: float) -> None:
         """The neighbor is silent, and may have died."""
 
-    def send_notice(self, route: Route) -> None:
-        """Tell the route's target, through a witness, that nothing arrives from it."""
+    def send_notice(self, routes: list[Route]) -> None:
+        """Tell the routes' target that nothing arrives from it, with one sequence number."""
 
     def link_recovered(self, address: int, now: float) -> None:
         """The link was down, and is not any more."""
@@ -95,6 +95,7 @@ class LinkMonitor:
         self._sweep_at = math.inf
         self.swept_at = -math.inf
         self._spot_checked: list[Link] = []
+        self._spot_check_family = 0
         self._spot_check_until = math.inf
         self._retests = Retests(graph, policy, self.check, retest_interval_s)
         self._sampler = Sampler(graph, pinger, policy, self._working_links, self._costs_changed)
@@ -240,13 +241,14 @@ class LinkMonitor:
             for other in chosen:
                 self.check(other, now)
             self._spot_checked = [link, *map(self._link, chosen)]
+            self._spot_check_family = family
             self._spot_check_until = now + self._policy.quick_s + link.round_trip.seconds
 
-    def take_notice(self, address: int, now: float) -> None:
+    def take_notice(self, address: int, seq: int, now: float) -> None:
         """Handle a neighbor's notice that nothing arrives from this node."""
         self.expect_down(address, now)
         link = self._link(address)
-        if link.is_up and self._witnesses.take_notice(link, now):
+        if link.is_up and self._witnesses.take_notice(link, seq, now):
             link.take_down(now)
             self._pinger.schedule(link)
             self._observe(link, now)
@@ -444,8 +446,17 @@ class LinkMonitor:
     def _end_spot_check(self, now: float) -> None:
         link, *others = self._spot_checked
         self._spot_checked, self._spot_check_until = [], math.inf
-        if any(each.silent_since is not None and each.round_trip.is_negligible for each in others):
+        silent = [
+            each
+            for each in others
+            if each.silent_since is not None and each.round_trip.is_negligible
+        ]
+        if silent:
             self._sweep_after_failure(link, now)
+        if link.silent_since is not None and len(silent) < MAX_WITNESSES:
+            # The detour may lead over such a link, so its verdict is just as urgent.
+            for other in silent:
+                self._witnesses.notify_peer(other, self._spot_check_family, now)
 
     def _continue_sweep(self, now: float) -> None:
         self.swept_at = now

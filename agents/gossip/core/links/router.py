@@ -170,9 +170,11 @@ class Router:
         if address in self._graph.nodes and not self._graph.is_suspected(address):
             self._prober.probe(self._graph.nodes[address].name, now, at_most=MAX_WITHHELD)
 
-    def send_notice(self, route: Route) -> None:
+    def send_notice(self, routes: list[Route]) -> None:
         """See ``LinkListener``."""
-        self._ping(route, self._pinger.next_seq(), requester=self._table.own_name)
+        seq = self._pinger.next_seq()
+        for route in routes:
+            self._ping(route, seq, requester=self._table.own_name)
 
     def link_recovered(self, address: int, now: float) -> None:
         """Exchange the state with a node on the other side of a partition that has ended."""
@@ -275,7 +277,7 @@ class Router:
             self._links.heard_from(sender, now)
         if ping.via:
             if self._graph.is_peer(sender) and self._graph.address_of(ping.requester) == sender:
-                self._links.take_notice(sender, now)
+                self._links.take_notice(sender, ping.seq, now)
             return
         if ping.is_alarm and self._graph.is_peer(sender):
             self._alarm.heard_from(sender, now)

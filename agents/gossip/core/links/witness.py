@@ -7,10 +7,14 @@ from the first notice on.  If it has heard nothing either by the second, the lin
 - Both processes run, so no stall explains the silence.
 - Of a round trip that the timeout tolerates, one direction takes at most half.  So no such delay
   explains it either, whereas one end alone could not distinguish a delay from a cut.
+
+A witness's own link may have broken at the same time, so several carry a copy of each notice.  The
+copies have the same sequence number, so that a late one is not mistaken for the repetition.
 """
 
 from __future__ import annotations
 
+import itertools
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -25,10 +29,12 @@ if TYPE_CHECKING:
 # The wait between two notices, in retries.  The peer accepts a little less, to allow for jitter.
 WAIT_RETRIES: Final = 2.9
 ACCEPTED_RETRIES: Final = 2.5
+# Enough for one more cut.  Each witness also costs messages while a healthy flow is one-way.
+MAX_WITNESSES: Final = 2
 
 
 class _Notice(NamedTuple):
-    route: Route
+    routes: list[Route]
     sent_at: float
     repeat_at: float
 
@@ -36,7 +42,9 @@ class _Notice(NamedTuple):
 class Witnesses:
     """Both ends' part.  ``send`` transmits a notice; each link has at most one outstanding."""
 
-    def __init__(self, graph: Graph, policy: LinkPolicy, send: Callable[[Route], None]) -> None:
+    def __init__(
+        self, graph: Graph, policy: LinkPolicy, send: Callable[[list[Route]], None]
+    ) -> None:
         self._graph = graph
         self._policy = policy
         self._send = send
@@ -47,19 +55,21 @@ class Witnesses:
         if link in self._notices or link.shows_loss:
             return
         graph, peer = self._graph, link.route.target
-        for node in sorted(graph.nodes.keys() - graph.suspected - {graph.own, peer}):
-            if graph.is_clean(graph.own, node) and graph.is_clean(node, peer):
-                route = Route(peer, node, family)
-                self._notices[link] = _Notice(route, now, now + self._wait_s(link, WAIT_RETRIES))
-                self._send(route)
-                return
+        candidates = (
+            Route(peer, node, family)
+            for node in sorted(graph.nodes.keys() - graph.suspected - {graph.own, peer})
+            if graph.is_clean(graph.own, node) and graph.is_clean(node, peer)
+        )
+        if routes := list(itertools.islice(candidates, MAX_WITNESSES)):
+            self._notices[link] = _Notice(routes, now, now + self._wait_s(link, WAIT_RETRIES))
+            self._send(routes)
 
-    def take_notice(self, link: Link, now: float) -> bool:
+    def take_notice(self, link: Link, seq: int, now: float) -> bool:
         """Handle a notice from a link's peer, and return whether it proves the link down."""
         if link.notified_at <= link.heard_at:
-            link.notified_at = now
+            link.notified_at, link.notice_seq = now, seq
         has_waited = now - link.notified_at >= self._wait_s(link, ACCEPTED_RETRIES)
-        return has_waited and not link.shows_loss
+        return has_waited and seq > link.notice_seq and not link.shows_loss
 
     def _wait_s(self, link: Link, retries: float) -> float:
         return retries * self._policy.retry_s * self._policy.patience + link.round_trip.allowance_s
@@ -75,4 +85,4 @@ class Witnesses:
                 del self._notices[link]
             elif notice.repeat_at <= now:
                 del self._notices[link]
-                self._send(notice.route)
+                self._send(notice.routes)

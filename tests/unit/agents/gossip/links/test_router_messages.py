@@ -336,8 +336,8 @@ def test_a_neighbor_that_returns_no_pod_packets_has_its_tunnel_tested() -> None:
         own.run(0.2)
     own.run(1.3)
     tunnel_pings = {messages[0][6:9] for _, datagram, messages in own.sent if datagram.via}
-    # The ping through n2 is the notice that n3 is silent.
-    assert tunnel_pings == {(True, 3, 6), (True, 2, 6)}
+    # The pings through n2 and n4 are the notice that n3 is silent.
+    assert tunnel_pings == {(True, 3, 6), (True, 2, 6), (True, 4, 6)}
     assert own.member.link_problems == {"n3": LinkProblem.NO_TUNNEL}
     assert own.member.next_hops == {"n3": "n2"}
 

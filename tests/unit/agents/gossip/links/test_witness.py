@@ -16,8 +16,8 @@ from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import node
 
 
-def with_busy_link() -> Network:
-    network = Network(Graph(3), seed=1)
+def with_busy_link(size: int = 3) -> Network:
+    network = Network(Graph(size), seed=1)
     network.start_all()
     start_flow(network, Flow(0, 1, interval_s=0.02))
     network.run_until(4)
@@ -30,6 +30,22 @@ def test_both_ends_of_a_busy_link_have_a_detour_within_400_ms() -> None:
     network.run_until(4.4)
     network.refresh_routes()
     assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (2, 2)
+
+
+@pytest.mark.parametrize(("also_cut", "relay"), [(2, 3), (3, 2)])
+def test_two_cuts_have_a_detour_within_500_ms(also_cut: int, relay: int) -> None:
+    network = with_busy_link(4)
+    network.graph.cuts.update(both_ways([(0, 1), (0, also_cut)]))
+    network.run_until(4.5)
+    network.refresh_routes()
+    assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (relay, relay)
+
+
+def test_a_late_copy_of_a_notice_causes_no_report() -> None:
+    network = with_busy_link(4)
+    network.graph.latency_s.update({(0, 1): 0.5, (0, 2): 0.3})
+    network.run_until(6)
+    assert network.link_updates == 0
 
 
 @pytest.mark.parametrize("outward_s", [0.0, 0.28, 0.3, 0.31, 0.33, 0.6])
@@ -52,9 +68,9 @@ def test_a_silence_costs_two_notices_through_a_common_neighbor() -> None:
 def test_notices_that_have_queued_during_a_stall_prove_nothing(apart_s, down) -> None:
     near = Neighborhood()
     near.silent.add(2)
-    near.links.take_notice(2, 0.0)
+    near.links.take_notice(2, 1, 0.0)
     near.run(apart_s)
-    near.links.take_notice(2, near.now)
+    near.links.take_notice(2, 2, near.now)
     assert near.links.down_links() == down
 
 
