@@ -34,8 +34,8 @@ probes off broken links, and ``accusations`` corrects its verdicts.
 
 1. A healthy, idle mesh sends and computes nothing for routing, unless paths follow latency.
 2. A late ack is an ack: delay is never counted as loss or as an outage.
-3. The death of a few nodes is SWIM's news, and causes no link report.
-4. Loss is advertised only beside a clean link, because a detour would multiply uniform loss.
+3. SWIM broadcasts the death of a few nodes, which causes no link report.
+4. Loss is advertised only if another link is clean, because a detour would multiply uniform loss.
 5. A cost never disconnects: a link that is up serves if there is no better path.
 6. Nodes with the same reports choose the same paths, in both directions.
 """
