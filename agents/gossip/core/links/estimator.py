@@ -6,6 +6,7 @@ acks is an outage, unless the link is lossy.  Any other gap is random loss.
 
 from __future__ import annotations
 
+import itertools
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -26,13 +27,22 @@ STEADY_STREAK: Final = 4
 OUTAGE_GAP: Final = 10
 # The penalty for a first outage: long enough to catch a link that works for 10 s at a time.
 PROBATION_S: Final = 12.0
-# Queues only add delay, so a link's latency is the shortest of this many round trips.
+# A link's latency is the median of this many round trips, if they all contradict the cost.
 ROUND_TRIPS: Final = 5
+# Its jitter is the median difference between successive round trips, of which this many are kept.
+MAX_ROUND_TRIPS: Final = 32
+# A few round trips contradict the cost only if they miss it by this multiple of the jitter.
+JITTER_MARGIN: Final = 4
 # The cost ignores changes of the latency below this time, and below this share.
 LATENCY_STEP_MS: Final = 1.5
 LATENCY_STEP: Final = 0.1
 # A round trip of this many timeouts takes a large share of the time to refute a suspicion.
 SLOW_TIMEOUTS: Final = 1.5
+
+
+def _median(values: list[float]) -> float:
+    """Return the middle value; importing ``statistics`` would slow the start of each node."""
+    return sorted(values)[len(values) // 2]
 
 
 class Cost(NamedTuple):
@@ -73,21 +83,46 @@ class Estimator:
         self.cost = self.cost._replace(is_slow=peak_s > limit_s)
         if not self._policy.measures_latency:
             return
-        recent = self._round_trips_ms = [*self._round_trips_ms, 1000 * seconds][-ROUND_TRIPS:]
-        shortest_ms = min(recent)
-        exceeds_jitter = abs(shortest_ms - self.cost.round_trip_ms) > max(recent) - shortest_ms
-        if len(recent) == ROUND_TRIPS and exceeds_jitter and self._differs(shortest_ms):
-            rounded_ms = round(shortest_ms) if shortest_ms > LATENCY_STEP_MS else 0
+        self._round_trips_ms = [*self._round_trips_ms, 1000 * seconds][-MAX_ROUND_TRIPS:]
+        if evidence_ms := self._evidence_of_change():
+            latency_ms = _median(evidence_ms)
+            rounded_ms = round(latency_ms) if latency_ms > LATENCY_STEP_MS else 0
             self.cost = self.cost._replace(round_trip_ms=rounded_ms)
+
+    def _evidence_of_change(self) -> list[float]:
+        """Return the round trips that prove the cost wrong, if there are any.
+
+        A few prove a step that is much larger than the jitter.  A smaller step takes all that are
+        kept, because chance does not put so many on the same side of the cost.
+        """
+        kept, recent = self._round_trips_ms, self._round_trips_ms[-ROUND_TRIPS:]
+        if len(recent) < ROUND_TRIPS or not self._differs(_median(recent)):
+            return []
+        jitter_ms = _median([abs(one - other) for one, other in itertools.pairwise(kept)])
+        # The spread covers a queue, and jitter that has only just begun.
+        spread_ms = max(recent) - min(recent)
+        if self._distance_ms(recent) > max(JITTER_MARGIN * jitter_ms, spread_ms):
+            return recent
+        if len(kept) == MAX_ROUND_TRIPS and self._distance_ms(kept) > self._step_ms:
+            return kept
+        return []
+
+    def _distance_ms(self, round_trips_ms: list[float]) -> float:
+        """Return how far the cost is outside the range of some round trips; negative inside."""
+        known_ms = self.cost.round_trip_ms
+        return max(min(round_trips_ms) - known_ms, known_ms - max(round_trips_ms))
 
     @property
     def is_latency_uncertain(self) -> bool:
         """True if there are too few round trips, or the last one contradicts the cost."""
         return len(self._round_trips_ms) < ROUND_TRIPS or self._differs(self._round_trips_ms[-1])
 
+    @property
+    def _step_ms(self) -> float:
+        return max(LATENCY_STEP_MS, LATENCY_STEP * self.cost.round_trip_ms)
+
     def _differs(self, round_trip_ms: float) -> bool:
-        known_ms = self.cost.round_trip_ms
-        return abs(round_trip_ms - known_ms) > max(LATENCY_STEP_MS, LATENCY_STEP * known_ms)
+        return abs(round_trip_ms - self.cost.round_trip_ms) > self._step_ms
 
     # -- loss --------------------------------------------------------------------------------------
 

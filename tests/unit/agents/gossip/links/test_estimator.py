@@ -57,6 +57,38 @@ def test_the_latency_follows_lasting_changes_but_no_queue_or_jitter() -> None:
     assert costs == [40, 40, 40, 40, 80, 0]
 
 
+def costs_under_jitter(
+    estimate: Estimator, rng: random.Random, delay_ms: float, jitter_ms: float, pings: int
+) -> list[int]:
+    """Return the cost after each ping over a link with this delay and jitter in each direction."""
+    costs = []
+    for _ in range(pings):
+        seconds = sum(delay_ms + rng.uniform(-jitter_ms, jitter_ms) for _ in range(2)) / 1000
+        estimate.add_round_trip(seconds, seconds)
+        costs.append(estimate.cost.round_trip_ms)
+    return costs
+
+
+@pytest.mark.parametrize(("delay_ms", "jitter_ms"), [(20, 10), (100, 20), (20, 20), (3, 2)])
+def test_steady_jitter_leaves_the_cost_alone(delay_ms: int, jitter_ms: int) -> None:
+    for seed in range(5):
+        estimate, rng = Estimator(POLICY), random.Random(seed)
+        costs_under_jitter(estimate, rng, 0.2, 0, pings=40)
+        settled = costs_under_jitter(estimate, rng, delay_ms, jitter_ms, pings=700)[100:]
+        assert len(set(settled)) == 1
+        assert settled[0] == pytest.approx(2 * delay_ms, abs=jitter_ms)
+
+
+@pytest.mark.parametrize(
+    ("delay_ms", "jitter_ms", "pings"), [(200, 10, 5), (5, 0, 5), (70, 10, 32), (40, 0, 20)]
+)
+def test_jitter_hides_no_step_of_the_delay(delay_ms: int, jitter_ms: int, pings: int) -> None:
+    estimate, rng = Estimator(POLICY), random.Random(0)
+    costs_under_jitter(estimate, rng, 50, 10, pings=100)
+    costs = costs_under_jitter(estimate, rng, delay_ms, jitter_ms, pings)
+    assert costs[-1] == pytest.approx(2 * delay_ms, abs=jitter_ms)
+
+
 @pytest.mark.parametrize("share", [0.2, 0.36, 0.5])
 def test_a_lossy_link_is_found_and_stays_lossy(share: float) -> None:
     rng = random.Random(0)
