@@ -99,7 +99,8 @@ def parse_latencies(text: str) -> list[float | None]:
     try:
         return [*dict.fromkeys(map(parse, text.split(",")))]
     except UsageError as error:
-        raise UsageError(f"--{error}") from None
+        hint = f"for delays from a file's coordinates, use --latency {BY_DISTANCE}"
+        raise UsageError(f"--{error}; {hint}") from None
 
 
 def parse_phase(option: str, text: str) -> float:

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         (["--topology", "ring", "--nodes", "101"], "integers from 3 to 100, got '101'"),
         (["--topology", "ring", "--racks", "2"], "--racks cannot be combined with a topology"),
         (["--topology", "ring", "--latency", "0,50"], "--latency must be a time from 0 to 2s"),
+        (["--topology", "ring", "--latency", "distnace"], "coordinates, use --latency distance"),
         (["--topology", "ring", "--settle", "2h"], "--settle must be a time from 1s to 1h"),
         (["--topology", "ring", "--duration", "5"], "--duration must be a time from 1s to 1h"),
         (["--topology", "ring", "--runs", "5000"], "25000 runs, and the limit is 20000"),
