@@ -189,7 +189,7 @@ class Network:
             host.member.observe_traffic(host.counters(), now=self.now)
             self._drain(host)
             is_busy = self.now - host.last_sent_at < BUSY_S
-            pause_s = pace.next_pause_s(sum(host.sent.values()), self.now)
+            pause_s = pace.next_pause_s(host.sent, self.now)
             self.later(pause_s if is_busy else IDLE_CHECK_S, self._check_traffic, host, pace)
 
     # -- packets -----------------------------------------------------------------------------------

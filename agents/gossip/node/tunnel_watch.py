@@ -8,6 +8,7 @@ tunnel addresses of two nodes, which are the first addresses of their pod subnet
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.links.counters import CorrectedCounters, Reading
@@ -83,6 +84,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         """Report the counters of the tunnels that are busy to the member."""
         now = self._loop.time()
         nodes = self._routes.names
+        sent_to: Counter[int] = Counter()
         for family, tunnel in self._tunnels.items():
             sent, received = tunnel.packets()
             if sent != self._sent[family]:
@@ -90,6 +92,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
             if now < self._busy_until[family]:
                 reading = Reading((sent, received), tunnel.counters.read(nodes))
                 counters = self._counters[family].update(reading, nodes, now)
+                sent_to.update({peer: count for peer, (count, _) in counters.items()})
                 by_name = {nodes[peer]: pair for peer, pair in counters.items()}
                 self._member.observe_traffic(by_name, now=now, family=family)
         if self._timer is not None:
@@ -97,7 +100,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
             self._timer = None
         is_busy = now < max(self._busy_until.values())
         if is_busy or not self._is_woken_often:
-            pause_s = self._pace.next_pause_s(sum(self._sent.values()), now)
+            pause_s = self._pace.next_pause_s(sent_to, now)
             self._timer = self._loop.call_later(pause_s if is_busy else MAX_CHECK_S, self._recheck)
 
     def _recheck(self) -> None:

@@ -30,17 +30,21 @@ IN_FLIGHT: Final = 1
 
 
 class ReadingPace:
-    """Reads the counters about once for each packet, so only a busy process is woken often."""
+    """Reads the counters about once for each packet on the busiest link.
+
+    Only such a link loses many packets in a pause; many slow flows are not worth the CPU time.
+    """
 
     def __init__(self) -> None:
-        self._sent = 0
+        self._sent: dict[int, int] = {}
         self._sent_at = -math.inf
 
-    def next_pause_s(self, sent: int, now: float) -> float:
-        """Take the packets sent so far, and return the time until the next reading."""
-        spacing_s = (now - self._sent_at) / max(1, sent - self._sent)
-        if sent != self._sent:
-            self._sent, self._sent_at = sent, now
+    def next_pause_s(self, sent: Mapping[int, int], now: float) -> float:
+        """Take the packets sent to each neighbor, and return the time until the next reading."""
+        new = [count - self._sent.get(neighbor, 0) for neighbor, count in sent.items()]
+        spacing_s = (now - self._sent_at) / max([1, *new])
+        if any(new):
+            self._sent, self._sent_at = dict(sent), now
         return min(max(spacing_s, MIN_READING_PAUSE_S), MAX_READING_PAUSE_S)
 
 

@@ -66,5 +66,5 @@ def test_a_lasting_imbalance_is_reported_once() -> None:
 @pytest.mark.parametrize(("packets", "pause_s"), [(0, 0.2), (1, 0.2), (2, 0.1), (500, 0.03)])
 def test_counters_are_read_about_once_for_each_packet(packets: int, pause_s: float) -> None:
     pace = ReadingPace()
-    pace.next_pause_s(1, 0.0)
-    assert pace.next_pause_s(1 + packets, 0.2) == pause_s
+    pace.next_pause_s({1: 1, 2: 1}, 0.0)
+    assert pace.next_pause_s({1: 1 + packets, 2: 2, 3: 1}, 0.2) == pause_s
