@@ -39,7 +39,7 @@ RECOVERY_LIMIT_S: Final = 90.0
 
 
 class System(NamedTuple):
-    """``concurrency`` is how many of its trials may start or recover at a time."""
+    """``concurrency`` is how many of its trials may start or exchange echoes at a time."""
 
     start: Callable[[Graph], contextlib.AbstractAsyncContextManager[Network]]
     concurrency: int
@@ -53,8 +53,8 @@ SYSTEMS: Final = {
     ),
     RIVAL: System(functools.partial(babel_network.babel_network, babel_network.EQUAL_TRAFFIC), 1),
 }
-# Short recoveries depend on the host's load, so Weave runs later.  babeld needs little CPU time.
-STAGES: Final = (("gossip", RIVAL), ("weave", "babeld"))
+# A system runs alone if its recovery is short enough to depend on the host's load.
+STAGES: Final = (("gossip",), (RIVAL,), ("weave", "babeld"))
 
 
 class Result(NamedTuple):
@@ -71,8 +71,8 @@ async def run_trial(system: System, graph: Graph, busy: asyncio.Semaphore, idle_
     async with contextlib.AsyncExitStack() as stack:
         async with busy:
             network = await stack.enter_async_context(system.start(graph))
-        async with running_echoes(network) as echoes:
-            await _until_mesh_delivers(echoes, graph)
+            async with running_echoes(network) as echoes:
+                await _until_mesh_delivers(echoes, graph)
         healthy = await control_traffic(network, idle_s)
 
         async with busy, running_echoes(network) as echoes:
