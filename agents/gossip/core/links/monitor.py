@@ -234,7 +234,9 @@ class LinkMonitor:
         if not link.is_up or self._policy.is_host_busy:
             return
         link.interrupted_at = now
-        self._witnesses.notify_peer(link, family, now)
+        # In a large failure, the sweep decides first, and notices would only add to the load.
+        if len(self._sweep_open) <= MAX_WITNESSES:
+            self._witnesses.notify_peer(link, family, now)
         if not (self._spot_checked or self.is_sweeping or self.sees_loss):
             others = sorted(self.neighbors() - {address})
             chosen = self._rng.sample(others, min(SPOT_CHECKS, len(others)))

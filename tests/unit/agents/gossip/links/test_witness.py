@@ -90,3 +90,13 @@ def test_a_link_test_brings_no_probe_forward(is_link_test: bool) -> None:
     ping = emit_message(Ping(7, member.own.name, is_link_test=is_link_test))
     member.receive_datagram(ping, FIRST_IP, PORT, now=probe_at - 0.01)
     assert (member.get_timer() == probe_at) is is_link_test
+
+
+@pytest.mark.parametrize(("silent", "has_notices"), [({2, 3}, True), ({2, 3, 4}, False)])
+def test_a_large_failure_needs_no_notices(silent: set[int], has_notices: bool) -> None:
+    near = Neighborhood(6)
+    near.silent.update(silent)
+    near.links.sweep(0.0)
+    near.run(0.05)
+    near.links.traffic_stopped(2, 4, near.now)
+    assert bool(near.notices) is has_notices
