@@ -12,9 +12,9 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.core.links.graph import Graph
-from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.monitor import LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 from tests.support.networks.gossip_values import LAN, drain, node
 

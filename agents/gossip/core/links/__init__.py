@@ -11,7 +11,7 @@ other links (``alarm``).  The test's pings decide:
 
 - *Down* after a timeout without an ack.  Half of that is enough if the two ends can talk through a
   third node and neither hears the other, which no stall or moderate delay explains (``witness``).
-- *Up* after several acks in a row (``retests``).
+- *Up* after several acks in a row (``retests``).  ``policy`` has the timers of both.
 
 ``tunnels`` applies the same test to the tunnels and the relays that carry pod packets.
 

@@ -9,8 +9,8 @@ from podwire.agents.gossip.core.links.report import NO_PROBLEMS, Report
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
     from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 
 # Every update costs a message to each node, so the pause between two grows with the cluster.

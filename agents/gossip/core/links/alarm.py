@@ -15,8 +15,8 @@ from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # The share of the other nodes that must be silent.
 SILENT_SHARE: Final = 0.4

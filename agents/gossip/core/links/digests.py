@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # The wait for the first digest after a change, longer in a large cluster, and for later ones.
 QUIET_S: Final = 0.3

@@ -11,7 +11,7 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from podwire.agents.gossip.core.links.link import LinkPolicy
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # The weight of one ack in the average loss.  A link is lossy above the first limit, which takes
 # four gaps in quick succession, and clean below the second, which takes 24 acks after one gap.

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # Updates wait this long to share packets with later ones, and longer in a large cluster.
 BATCH_S: Final = 0.005

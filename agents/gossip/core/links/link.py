@@ -15,13 +15,8 @@ from podwire.agents.gossip.core.links.estimator import OUTAGE_GAP, STEADY_STREAK
 from podwire.agents.gossip.core.links.round_trip import RoundTrip
 
 if TYPE_CHECKING:
-    from podwire.agents.gossip.core.settings import GossipSettings
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
-# A link's timeout is somewhat longer than a probe's, but long enough for a busy host.
-TIMEOUT_FACTOR: Final = 1.3
-MIN_TIMEOUT_S: Final = 0.26
-# The repetitions of an unanswered ping within the timeout.
-RETRIES: Final = 6.5
 # On a watched link, the first repetitions are a volley, so that even a short outage is a long gap.
 VOLLEY_PAUSE_S: Final = 0.002
 # The answers in a row after which a link that was down is up.  After a short silence, a few could
@@ -29,8 +24,6 @@ VOLLEY_PAUSE_S: Final = 0.002
 RECOVERY_ANSWERS: Final = 10
 RECOVERY_ANSWERS_AFTER_LONG_SILENCE: Final = 3
 LONG_SILENCE: Final = 8
-# More patience than this means that the host is overloaded.
-BUSY_PATIENCE: Final = 1.5
 # The pings that a link remembers, and so the longest silence of a very lossy link, in retries.
 MAX_PENDING: Final = 100
 # An ack counts until this long after its ping, which is also memberlist's TCP timeout.
@@ -47,50 +40,6 @@ class Route(NamedTuple):
     target: int
     via: int = 0
     family: int = 0
-
-
-@dataclass(slots=True)
-class LinkPolicy:
-    """What the links of one node share.
-
-    ``patience`` multiplies the timeouts on a busy host.  ``hold_down_s`` is how long paths avoid a
-    flapping link.
-    """
-
-    timeout_s: float
-    patience: float = 1.0
-    hold_down_s: float = 0.0
-    measures_latency: bool = False
-
-    @classmethod
-    def of(cls, settings: GossipSettings) -> LinkPolicy:
-        """Return the policy that follows from the protocol's timers."""
-        timeout_s = max(MIN_TIMEOUT_S, TIMEOUT_FACTOR * settings.probe_timeout_s)
-        return cls(
-            timeout_s,
-            hold_down_s=settings.flap_hold_down_s,
-            measures_latency=settings.measures_latency,
-        )
-
-    @property
-    def retry_s(self) -> float:
-        """The time after which an unanswered ping is repeated."""
-        return self.timeout_s / RETRIES
-
-    @property
-    def is_host_busy(self) -> bool:
-        """True if a lack of CPU time can explain long round trips."""
-        return self.patience > BUSY_PATIENCE
-
-    @property
-    def quick_s(self) -> float:
-        """A shorter round trip is negligible."""
-        return self.retry_s / 2
-
-    @property
-    def shortest_pause_s(self) -> float:
-        """The time between the pings of a series."""
-        return self.retry_s / 4
 
 
 @dataclass(slots=True, eq=False)

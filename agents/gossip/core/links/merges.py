@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
     from podwire.agents.gossip.core.streams import MemberRecord
 
 # The time for an exchange to take effect, which includes the refutations and the link reports.

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.links.estimator import Cost
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.pinger import Pinger
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # This many silent nodes may have died together; SWIM probes each.  More mean broken links.
 MAX_WITHHELD: Final = 3

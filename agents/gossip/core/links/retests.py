@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import Link, LinkPolicy
+    from podwire.agents.gossip.core.links.link import Link
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # Retests go out in batches, 12 a second at most: the 29 links of one of 30 nodes take 2.4 s.
 BATCH: Final = 4

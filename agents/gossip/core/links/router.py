@@ -14,10 +14,10 @@ from podwire.agents.gossip.core.links.earlier_release import SingleRelays
 from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.knowledge import RoutingKnowledge
-from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.merges import Merges
 from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD, LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.report import parse_report, with_report
 from podwire.agents.gossip.core.links.traffic import TrafficWatch
 from podwire.agents.gossip.core.links.tunnels import TunnelMonitor

@@ -15,8 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import Link, LinkPolicy
+    from podwire.agents.gossip.core.links.link import Link
     from podwire.agents.gossip.core.links.pinger import Pinger
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # The budget: the pings that a node earns each second, and the most that it can save.
 PINGS_EACH_S: Final = 24

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import LinkPolicy
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
     from podwire.agents.gossip.core.links.pinger import Pinger
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # In timeouts of a link.  A tunnel's verdict waits for that on the link itself, and a relay's
 # verdict for the relay's own report on its next link.

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.gossip.core.links.graph import Graph
-    from podwire.agents.gossip.core.links.link import Link, LinkPolicy
+    from podwire.agents.gossip.core.links.link import Link
+    from podwire.agents.gossip.core.links.policy import LinkPolicy
 
 # The wait between two notices, in retries.  The peer accepts a little less, to allow for jitter.
 WAIT_RETRIES: Final = 2.9

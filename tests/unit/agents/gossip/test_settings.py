@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.links.link import LinkPolicy
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
 from podwire.agents.gossip.node.keys import KeyFile, generated_key

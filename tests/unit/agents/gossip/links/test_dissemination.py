@@ -9,8 +9,8 @@ import pytest
 
 from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.flooding import Flooding
-from podwire.agents.gossip.core.links.link import LinkPolicy
 from podwire.agents.gossip.core.links.merges import Merges
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from tests.support.networks.gossip_links import Neighborhood, graph_of
 from tests.support.networks.gossip_values import DEAD, LEFT, earlier_node, node
 

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from podwire.agents.gossip.core.links.estimator import Estimator
-from podwire.agents.gossip.core.links.link import LinkPolicy
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.sampler import MAX_SAVED, PINGS_EACH_S
 from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import node

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.links.link import Link, LinkPolicy, Route
+from podwire.agents.gossip.core.links.link import Link, Route
 from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.settings import GossipSettings
 from tests.support.networks.gossip_links import DOWN, UP, state_of
 

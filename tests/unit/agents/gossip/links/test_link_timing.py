@@ -6,8 +6,9 @@ import math
 
 import pytest
 
-from podwire.agents.gossip.core.links.link import Link, LinkPolicy, Route
+from podwire.agents.gossip.core.links.link import Link, Route
 from podwire.agents.gossip.core.links.pinger import Pinger
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.round_trip import RoundTrip
 from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
 from podwire.agents.gossip.core.settings import PROFILES
