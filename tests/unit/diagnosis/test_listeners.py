@@ -16,6 +16,7 @@ IPV4, IPV6 = "10.2.0.5", "fd00::5"
 
 def node_with(**listener: Any) -> Evidence:
     root = {
+        "name": "root",
         "devices": [{"kind": "underlay", "addresses": [f"{IPV4}/24", f"{IPV6}/64"]}],
         "listeners": [{"protocol": "tcp", "port": 80, **listener}],
     }

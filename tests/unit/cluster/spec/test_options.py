@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import inspect
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -61,8 +62,12 @@ def test_options_survive_the_command_line_and_the_stored_record(names: set[str])
 
 
 def test_each_argument_of_cluster_reaches_podwire_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster_lifecycle, "Processes", lambda _name, words, inline: parse(words))
-    without_arguments = Cluster()._machines
+    monkeypatch.setattr(
+        cluster_lifecycle,
+        "Processes",
+        lambda _name, words, inline: SimpleNamespace(options=parse(words)),
+    )
+    without_arguments = Cluster()._machines.options
     for name in inspect.signature(Cluster).parameters.keys() - {
         "file",
         "name",
@@ -70,8 +75,8 @@ def test_each_argument_of_cluster_reaches_podwire_up(monkeypatch: pytest.MonkeyP
         "topology_file",
     }:
         expected = without_arguments | {name: SAMPLES[name]}
-        assert Cluster(**{name: SAMPLES[name]})._machines == expected
-    assert Cluster(topology_file="a.gml")._machines["topology"] == {"file": "a.gml"}
+        assert Cluster(**{name: SAMPLES[name]})._machines.options == expected
+    assert Cluster(topology_file="a.gml")._machines.options["topology"] == {"file": "a.gml"}
 
 
 def test_load_spec_rejects_an_unknown_option() -> None:
