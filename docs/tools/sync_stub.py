@@ -17,7 +17,10 @@ from podwire.emulator.testing.sync import DERIVED, derive_method
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-NOTICE: Final = "# Generated from Cluster by 'make generate'; do not edit.  See sync.py."
+NOTICE: Final = """\
+# Generated from Cluster by 'make generate'; do not edit.  See sync.py.
+# Overloads are checked in Cluster, which marks those that overlap on purpose.
+# mypy: disable-error-code=overload-overlap"""
 TYPE_VARIABLE: Final = 'T = TypeVar("T")'
 # The modules that provide the types in the public API's signatures.
 SOURCES: Final = (collections.abc, contextlib, pathlib, typing, podwire)

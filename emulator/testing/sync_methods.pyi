@@ -1,4 +1,6 @@
 # Generated from Cluster by 'make generate'; do not edit.  See sync.py.
+# Overloads are checked in Cluster, which marks those that overlap on purpose.
+# mypy: disable-error-code=overload-overlap
 
 import os
 import ssl

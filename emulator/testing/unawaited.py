@@ -71,6 +71,7 @@ async def _check_started(calls: list[Call]) -> None:
     if forgotten := _not_started(calls):
         for call in forgotten:
             call.close()
+        assert inspect.iscoroutine(forgotten[0])
         raise UsageError(
             f"until: {forgotten[0].__name__}() was never awaited; return the call itself, and test "
             "its value in the predicate: until(lambda: node.routes(prefix), lambda routes: not "
