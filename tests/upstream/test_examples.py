@@ -66,7 +66,7 @@ def test_the_quick_start(version: str, home: Path) -> None:
     repeats="tests/e2e/docs/test_documented_commands.py::test_the_python_example_passes"
 )
 def test_the_pytest_example(version: str, home: Path, tmp_path: Path) -> None:
-    (example,) = read(README).python
+    example = read(README).python[0]  # the second needs virtual time
     (file := tmp_path / "test_example.py").write_text(example)
     done = run_pytest(Podwire(home, "unused"), file, version)
     assert done.code == 0, done.out

@@ -136,11 +136,13 @@ def test_the_example_of_a_topic_prints_what_its_page_shows(topic: str, shell: Sh
 
 @pytest.mark.parametrize("page", [README, REACH])
 def test_the_python_example_passes(page: str, home: Path, tmp_path: Path) -> None:
-    (example,) = read(page).python
-    path = tmp_path / "test_example.py"
-    path.write_text(example.replace('"examples/', f'"{ROOT}/examples/'))
-    done = Podwire(home, "podwire").run([sys.executable, "-m", "pytest", "-q", str(path)])
-    assert "1 passed" in done.out
+    examples = read(page).python
+    paths = [tmp_path / f"test_example_{number}.py" for number in range(len(examples))]
+    assert paths
+    for path, example in zip(paths, examples, strict=True):
+        path.write_text(example.replace('"examples/', f'"{ROOT}/examples/'))
+    done = Podwire(home, "podwire").run([sys.executable, "-m", "pytest", "-q", *map(str, paths)])
+    assert f"{len(paths)} passed" in done.out
 
 
 def test_the_list_of_commands_that_are_not_run_is_current() -> None:

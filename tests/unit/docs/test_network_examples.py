@@ -16,4 +16,6 @@ def test_each_listing_is_part_of_an_example(page: str, mark: str) -> None:
     listings = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
     selected = [each for each in listings if mark in each]
     assert selected
-    assert [each for each in selected if each not in examples] == []
+    # An example has other definitions between its imports and the listed test.
+    parts = [part for each in selected for part in each.split("\n\n\n")]
+    assert [each for each in parts if each not in examples] == []
