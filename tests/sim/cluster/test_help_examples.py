@@ -21,7 +21,7 @@ from podwire.agents.calico.ctl.commands import find_kind
 from podwire.agents.calico.ctl.main import make_parser as calicoctl_parser
 from podwire.emulator.cli import compare, learn, overview
 from podwire.emulator.cli.components.cluster_options import given_settings
-from podwire.emulator.cli.lifecycle import launcher, up
+from podwire.emulator.cli.lifecycle import demo_panes, launcher, up
 from podwire.emulator.cli.main import complete_parser, parse
 from podwire.emulator.cli.virtual_shell.commands import podwire_command
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -79,6 +79,7 @@ VALIDATED = {
     "controlplane": ("controlplane {}", given_settings),
     "node": ("node {}", given_settings),
     "learn": ("learn replay x {}", lambda args: learn._parse_time_limit(args.time_limit)),
+    "demo": ("demo --tmux {}", lambda args: demo_panes._cluster_file("flannel", 2, args.expiry)),
     "kind": ("kind create cluster {}", lambda _: None),  # its parser validates
     "calicoctl": ("calicoctl get {}", lambda args: find_kind(args.argv[-1])),
 }
