@@ -77,7 +77,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--expiry",
         metavar="DURATION",
-        help="with --tmux: flannel's lease or Calico's BGP hold time, such as 10s, after which a "
+        help="with --tmux: flannel's lease or Calico's BGP hold time, such as 10s; after it, a "
         "silent node's routes are deleted (default: 24h and 240s, as in real clusters)",
     )
     add_show_option(parser, "with --tmux: let the nodes ")
