@@ -78,7 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--expiry",
         metavar="DURATION",
         help="with --tmux: flannel's lease or Calico's BGP hold time, such as 10s; after it, a "
-        "silent node's routes are deleted (default: 24h and 240s, as in real clusters)",
+        "silent node's routes are deleted (default: upstream's 24h and 240s)",
     )
     add_show_option(parser, "with --tmux: let the nodes ")
 
