@@ -6,7 +6,6 @@ import re
 from pathlib import Path
 
 import pytest
-import yaml
 
 from podwire.emulator.learn import lesson, verification
 from podwire.emulator.testing.search.replay_file import read_replay
@@ -54,7 +53,8 @@ def test_the_documented_lesson_passes_learn_verify(tmp_path: Path) -> None:
 @pytest.mark.parametrize("file", REPLAYS, ids=name_of)
 def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: Path) -> None:
     replay = read_replay(str(file))
-    seed = yaml.safe_load(file.read_text())["seed"]
+    # Version 1 has the seed in a comment.
+    (seed,) = map(int, re.findall(r"(?m)^(?:# )?seed: (\d+)$", file.read_text()))
     assert (replay.seed, [step.block for step in replay.steps]) == (seed, [0, 1])
     (migrated := tmp_path / "migrated.yaml").write_text(replay.text())
     assert read_replay(str(migrated)) == replay
