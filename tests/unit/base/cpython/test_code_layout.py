@@ -11,12 +11,15 @@ from podwire.emulator.base.cpython import code_layout
 from podwire.emulator.base.cpython.code_layout import Profile, profile_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from types import FunctionType
 
 
 @pytest.fixture(autouse=True)
-def everything_is_seen() -> None:
-    gc.unfreeze()  # another test of this process may have forked a zygote
+def everything_is_seen() -> Iterator[None]:
+    gc.unfreeze()  # tests/conftest.py has frozen the modules
+    yield
+    gc.freeze()  # or the next collection would visit all objects of the suite
 
 
 def sums(limit: int) -> list[int]:

@@ -7,8 +7,10 @@ import gzip
 import io
 import logging
 import os
+import sys
 import tempfile
 import zipfile
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -101,8 +103,11 @@ def test_old_descriptors_are_closed_unless_a_module_refers_to_them(
 ) -> None:
     monkeypatch.setattr(descriptors, "_OPEN", {})
     monkeypatch.setattr(descriptors, "MAX_DETACHED", 2)
-    # A constant in any other test module could equal the descriptor, and so keep it open.
-    monkeypatch.setattr(references, "is_users", lambda filename: filename == __file__)
+    # A constant in any other test module could equal the descriptor, and so keep it open.  Besides,
+    # a walk through the modules of the whole suite takes seconds.
+    monkeypatch.setattr(
+        references, "sys", SimpleNamespace(modules={__name__: sys.modules[__name__]})
+    )
     pod = start("one")
     IN_A_MODULE.append(pod(open, tmp_path / "kept", "w"))
     unused, newest = pod(open, tmp_path / "unused", "w"), pod(open, tmp_path / "newest", "w")
