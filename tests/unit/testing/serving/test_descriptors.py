@@ -7,10 +7,9 @@ import gzip
 import io
 import logging
 import os
-import sys
 import tempfile
 import zipfile
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     Start = Callable[[str], Pod]
 
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
-IN_A_MODULE: list[Any] = []
 
 
 def write_without_flushing(directory: Path) -> list[Any]:
@@ -103,14 +101,13 @@ def test_old_descriptors_are_closed_unless_a_module_refers_to_them(
 ) -> None:
     monkeypatch.setattr(descriptors, "_OPEN", {})
     monkeypatch.setattr(descriptors, "MAX_DETACHED", 2)
-    # A constant in any other test module could equal the descriptor, and so keep it open.  Besides,
-    # a walk through the modules of the whole suite takes seconds.
-    monkeypatch.setattr(
-        references, "sys", SimpleNamespace(modules={__name__: sys.modules[__name__]})
-    )
+    # A constant in a real module could equal the descriptor, and so keep it open.  Besides, a walk
+    # through the modules of the whole suite takes seconds.
+    module = ModuleType("app")
+    monkeypatch.setattr(references, "sys", SimpleNamespace(modules={"app": module}))
     pod = start("one")
-    IN_A_MODULE.append(pod(open, tmp_path / "kept", "w"))
+    module.kept = pod(open, tmp_path / "kept", "w")
     unused, newest = pod(open, tmp_path / "unused", "w"), pod(open, tmp_path / "newest", "w")
     pod.die()
-    with IN_A_MODULE.pop() as kept, newest:
+    with module.kept as kept, newest:
         assert (kept.closed, unused.closed, newest.closed) == (False, True, False)
