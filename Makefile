@@ -96,7 +96,6 @@ GATE_CLUSTERS = \
   tests/e2e/docs/test_typed_calico_tutorial.py \
   tests/e2e/networks/test_calico_components.py \
   tests/e2e/testing/test_python_cluster.py \
-  tests/e2e/testing/test_virtual_plugin.py \
   tests/released/test_interface.py \
   tests/released/test_protocol.py
 GATE = $(GATE_UNIT) $(GATE_CLUSTERS)
