@@ -82,7 +82,7 @@ def test_the_make_target_has_valid_arguments(
 @pytest.mark.e2e
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.thorough("Components", "Diagnosis", "Differential", "Dumps", "Storms")
+@pytest.mark.thorough(*(kind.__name__ for kind in SMALL_RUNS if kind is not Routing))
 @pytest.mark.parametrize("kind", SMALL_RUNS)
 def test_a_small_run_passes_and_prints_valid_replay_commands(
     kind: type[Harness], tmp_path: Path

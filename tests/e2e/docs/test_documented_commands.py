@@ -138,6 +138,7 @@ def test_the_presets_print_what_the_page_on_tutorials_shows(shell: Shell) -> Non
     assert "$ podwire exec" in follow(read("docs/tutorials.md"), "stock", shell)
 
 
+@pytest.mark.thorough("taken-ports")
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_readme_works_on_a_laptop(kind: str, home: Path, tmp_path: Path) -> None:
     with laptop(home, kind) as host:

@@ -200,6 +200,7 @@ def test_a_cluster_starts_in_a_project_with_such_names(python: Path, project: Pa
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.thorough("mypy")
 @pytest.mark.parametrize("checker", ["mypy", "pyright"])
 def test_type_checkers_accept_the_examples_with_the_wheel(
     checker: str, python: Path, tmp_path: Path

@@ -53,6 +53,10 @@ def test_the_readmes_test_passes(podwire: Podwire, tmp_path: Path) -> None:
     assert "2 passed" in podwire.run(command, timeout_s=240).out
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/apiserver/test_proxy.py::"
+    "test_the_demo_passes_behind_a_proxy_and_without_kubectl"
+)
 def test_the_demo_passes(podwire: Podwire) -> None:
     command = ["podwire", "demo", "--overview", "--name", podwire.name]
     assert "steps passed" in podwire.run(command, timeout_s=240).out

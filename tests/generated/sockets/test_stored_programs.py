@@ -65,6 +65,7 @@ def test_a_whole_flood_may_precede_only_the_reset_of_a_close(
 @pytest.mark.e2e
 @pytest.mark.slow
 @pytest.mark.timeout(300)
+@pytest.mark.thorough("real")
 @pytest.mark.parametrize("mode", SEEDS)
 def test_served_code_behaves_as_on_linux(mode: str) -> None:
     done = judge("--time", mode, "--seeds", SEEDS[mode])

@@ -35,7 +35,7 @@ def assert_passes(seed: int, nodes: int, family: str, theme: str, metric: str = 
     assert not result.failures, describe(result, options)
 
 
-@pytest.mark.thorough("*-star", "*-tree", "*-bridge", "*-single-link")
+@pytest.mark.thorough("*-line", "*-star", "*-tree", "*-bridge", "*-single-link")
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "family"), list(enumerate(FAMILIES)))
 def test_each_family_of_graphs_recovers_from_cuts(seed: int, family: str) -> None:

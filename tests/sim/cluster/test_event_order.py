@@ -18,7 +18,7 @@ from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.metallb.kinds import POOLS
-from tests.support.effort import examples
+from tests.support.effort import is_thorough
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -103,7 +103,7 @@ async def idle_state(cluster: Cluster, kinds: set[str]) -> dict[str, Object]:
 @pytest.mark.slow
 @pytest.mark.usefixtures("slow_watches")
 @pytest.mark.podwire(time="virtual", seed=1, nodes=2, dns=False)
-@pytest.mark.parametrize("seed", range(examples(20)))
+@pytest.mark.parametrize("seed", range(20 if is_thorough() else 2))
 @pytest.mark.parametrize("group", GROUPS)
 async def test_a_restart_finds_no_unfinished_work(
     podwire_cluster: Cluster, group: str, seed: int
