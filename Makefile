@@ -195,7 +195,7 @@ affected: setup ## Run the tests of what changed since a commit [BASE=HEAD] [JOB
 	@files=$$($(BIN)/python -m tests.suite.affected "$(BASE)") && \
 	  { [ -z "$$files" ] || $(PYTEST) $(call workers,$(JOBS)) $$files; }
 
-test-released: setup ## Run the last three releases' examples and API tests against this tree
+test-released: setup ## Run the releases' own examples and API tests against this tree
 	$(BIN)/python -m tests.released.suites $(PYTEST_ARGS)
 
 record-runs: setup ## Record the packets' digests that every version of Python must reproduce

@@ -22,7 +22,12 @@ FAILURES = {
     "storefront": ("AssertionError", "assert time.monotonic() - start < 1"),
 }
 # The exact run of the first file passes, because the other replica now gets the lease.
-IN_CI = ("replays-e2a90e0b/leases", "replays-fefc9292/payments", "replays-49519e7b/payments")
+IN_CI = (
+    "replays-e2a90e0b/leases",
+    "replays-fefc9292/payments",
+    "replays-49519e7b/payments",
+    "replays-84be28f3/payments",
+)
 ONE_FOR_EACH_EXAMPLE = sorted(Path(__file__).parent.glob("replays-9278417b/*.yaml"))
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]

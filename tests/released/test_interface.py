@@ -141,7 +141,8 @@ def test_every_field_affects_the_cluster(interface: Path) -> None:
         for path in fields(document):
             name = ".".join("*" if isinstance(part, int) else part for part in path)
             try:
-                same = load_spec(without(document, path)) == whole
+                # Some settings take no part in ==.
+                same = repr(load_spec(without(document, path))) == repr(whole)
             except UsageError:
                 same = False
             (idle if same else counts).add(name)

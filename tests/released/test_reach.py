@@ -15,8 +15,8 @@ FOLDERS = sorted(Path(__file__).parent.glob("interface-*/reach"))
 pytestmark = pytest.mark.e2e
 
 
-# interface-6 has the same inputs and exit codes as these, and all their fields.
-@pytest.mark.thorough("interface-4", "interface-5")
+# interface-7 has the same inputs and exit codes as these, and all their fields.
+@pytest.mark.thorough("interface-4", "interface-5", "interface-6")
 @pytest.mark.parametrize("folder", FOLDERS, ids=lambda path: path.parent.name)
 def test_reach_has_its_exit_codes_and_every_field(folder: Path, tmp_path: Path) -> None:
     now = reach_outputs(Checkout(THIS, tmp_path), folder)

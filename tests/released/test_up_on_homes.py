@@ -37,6 +37,7 @@ HOMES = stored_homes(
     "cluster-1-9278417b-gateway",
     "cluster-1-fefc9292-gossip",
     "cluster-1-49519e7b-calico",
+    "cluster-1-84be28f3-flannel",
     "cluster-2-real",
 )
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if

@@ -4,7 +4,7 @@
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-3 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-7
+    python -m tests.released.write interface CHECKOUT tests/released/interface-8
     python -m tests.released.write replays CHECKOUT tests/released/replays-COMMIT [NAME ...]
     python -m tests.released.write sessions CHECKOUT tests/released/sessions-2
     python -m tests.released.write verdicts CHECKOUT tests/released/verdicts-COMMIT [NAME ...]
@@ -16,7 +16,7 @@ in the data are those of clusters that lived for this only.
 
 NAME selects among the clusters, the search examples or the inputs in ``verdicts``.  ``machines``
 needs root, and so does the cluster ``real``, which has the real control plane.  For ``interface``,
-first write ``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-6``.
+first write ``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-7``.
 """
 
 from __future__ import annotations

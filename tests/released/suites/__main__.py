@@ -20,7 +20,12 @@ from tests.released.suites.selection import public_tests, with_optional_internal
 from tests.support.paths import PEERS
 
 # The commit of each version, the newest first.
-RELEASES: Final = {"0.5.0": "49519e7b", "0.4.0": "fefc9292", "0.3.0": "9278417b"}
+RELEASES: Final = {
+    "0.6.0": "84be28f3",
+    "0.5.0": "49519e7b",
+    "0.4.0": "fefc9292",
+    "0.3.0": "9278417b",
+}
 EXPECTED_FAILURES: Final = Path(__file__).with_name("expected_failures.toml")
 
 

@@ -1,0 +1,1 @@
+network: {type: calico, holdTime: 9s, gracefulBoot: true}
