@@ -141,8 +141,9 @@ def test_every_field_affects_the_cluster(interface: Path) -> None:
         for path in fields(document):
             name = ".".join("*" if isinstance(part, int) else part for part in path)
             try:
-                # Some settings take no part in ==.
-                same = repr(load_spec(without(document, path))) == repr(whole)
+                rest = load_spec(without(document, path))
+                # Some settings take no part in ==, and a password none in repr().
+                same = rest == whole and repr(rest) == repr(whole)
             except UsageError:
                 same = False
             (idle if same else counts).add(name)
