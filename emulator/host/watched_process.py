@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import signal
 import sys
@@ -65,6 +66,14 @@ def identity(pid: int) -> str:
     return started and f"{pid} {started}"
 
 
+def has_identity(pid: int, stored: str) -> bool:
+    """Return whether a process is the one for which ``identity`` returned ``stored``."""
+    # On macOS, versions up to 0.6.0 stored the whole seconds of the start time too.
+    if found := re.fullmatch(r"(\d+) (\d+\.\d+)", stored):
+        stored = f"{found[1]} {_fraction_of(float(found[2]))}"
+    return bool(stored) and stored == identity(pid)
+
+
 def is_suspended(pid: int) -> bool:
     """True if the process is stopped by Ctrl-Z or ``kill -STOP``."""
     return _status(pid).is_suspended
@@ -73,7 +82,7 @@ def is_suspended(pid: int) -> bool:
 class _Status(NamedTuple):
     """The defaults describe a process that has exited or is invisible."""
 
-    # The time of its start, in the host's unit.
+    # The part of its start time that does not depend on the system clock.
     started: str = ""
     is_suspended: bool = False
     is_zombie: bool = False
@@ -98,9 +107,18 @@ def _status_without_proc(pid: int) -> _Status:
         state = process.status()
         if state == psutil.STATUS_ZOMBIE:
             return _Status(is_zombie=True)
-        return _Status(str(process.create_time()), state == psutil.STATUS_STOPPED)
+        return _Status(_fraction_of(process.create_time()), state == psutil.STATUS_STOPPED)
     except psutil.Error:
         return _Status()
+
+
+def _fraction_of(create_time: float) -> str:
+    """Return the microseconds of a start time, such as ".250000".
+
+    Since 7.1, psutil on macOS adds the whole seconds by which the clock has been set since psutil
+    was imported.  Two observers of one process therefore agree only on the fraction.
+    """
+    return f"{create_time:.6f}"[-7:]
 
 
 def parent_process() -> WatchedProcess:

@@ -33,7 +33,7 @@ from podwire.emulator.cluster.state.sockets import (
     remove_socket_directory,
     socket_directory,
 )
-from podwire.emulator.host.watched_process import identity
+from podwire.emulator.host.watched_process import has_identity, identity
 
 if TYPE_CHECKING:
     import socket
@@ -121,7 +121,7 @@ class ClusterDirectory:
         with contextlib.suppress(OSError, ValueError):
             found = self._lock_path.read_text()
             pid = int(found.partition(" ")[0])
-            if found == identity(pid):
+            if has_identity(pid, found):
                 return pid
         return None
 

@@ -21,7 +21,7 @@ from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.state.contents import SWITCHES
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.state.switches import etcd_switches
-from podwire.emulator.host.watched_process import identity, is_suspended
+from podwire.emulator.host.watched_process import has_identity, is_suspended
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -149,7 +149,7 @@ class RecordFiles:
             return None
         # The PID of a container's process means another process here.
         in_terminal = isinstance(record.launch, Terminal)
-        if in_terminal and record.process and identity(record.pid) == record.process:
+        if in_terminal and has_identity(record.pid, record.process):
             return Observation(record, is_alive, age_s, is_suspended(record.pid))
         return Observation(record, is_alive, age_s)
 

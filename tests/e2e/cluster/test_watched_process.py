@@ -9,6 +9,7 @@ import subprocess
 import sys
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S, Lifetime
@@ -87,3 +88,32 @@ def test_a_process_is_seen_running_suspended_and_as_a_zombie(platform: str, monk
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
         assert watched_process.has_ended(pid)
     assert watched_process.identity(pid) == ""
+
+
+@pytest.mark.parametrize("started", [1_798_000_000.123456, 1_798_000_000.5, 1_798_000_000.0])
+def test_an_identity_on_macos_survives_a_change_of_the_clock(started: float, monkeypatch) -> None:
+    def set_create_time(value: float) -> None:
+        monkeypatch.setattr(psutil.Process, "create_time", lambda _: value)
+
+    monkeypatch.setattr(watched_process, "sys", SimpleNamespace(platform="darwin"))
+    pid = os.getpid()
+    set_create_time(started)
+    current, released = watched_process.identity(pid), f"{pid} {started}"
+
+    for shift_s in (0, 1, 3600):
+        set_create_time(started + shift_s)
+        assert watched_process.identity(pid) == current
+        assert watched_process.has_identity(pid, current)
+        assert watched_process.has_identity(pid, released)
+
+    set_create_time(started + 60.000001)  # a later process with this pid
+    assert not watched_process.has_identity(pid, current)
+    assert not watched_process.has_identity(pid, released)
+
+
+def test_a_process_that_has_exited_has_no_identity() -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+        stored = watched_process.identity(child.pid)
+        assert watched_process.has_identity(child.pid, stored)
+    assert not watched_process.has_identity(child.pid, stored)
+    assert not watched_process.has_identity(child.pid, "")

@@ -43,7 +43,7 @@ class Process:
         return self._fields[0]
 
     def create_time(self):
-        return float(self._fields[19])
+        return int(self._fields[19]) / 1_000_000  # as on macOS, the microseconds differ
 
     def uids(self):
         return SimpleNamespace(effective=self._uid)
