@@ -2,7 +2,8 @@
 
 Like containerd, it uses the first configuration in /etc/cni/net.d.  ADD runs its plugins in order,
 each with the result of the previous one.  DEL runs them in reverse order, with the configuration
-that ADD had, and also follows a failed ADD.
+that ADD had, and also follows a failed ADD.  containerd uses the current configuration for DEL, so
+a program that is no longer in it cannot keep a pod from being deleted.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from podwire.agents.cni.conf import CONF_DIR, NetworkConf, chain_conf, load_conf
 from podwire.agents.cni.errors import NOT_INITIALIZED, CniError, missing_plugin
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.disk_errors import message_on_machine
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -87,6 +89,7 @@ class CniRuntime:
         self._store = ChainStore(root_dir)
         # By the IDs of their sandboxes.
         self._chains = self._store.load()
+        self._skipped_programs = RateLimitedWarnings()
 
     # Configuration
 
@@ -247,14 +250,55 @@ class CniRuntime:
     # DEL
 
     async def delete(self, container_id: str, netns: str) -> None:
-        """Undo ``add``; the first error stops the chain, and the kubelet retries all of it."""
+        """Undo ``add``; the first error stops the chain, and the kubelet retries all of it.
+
+        The error of a program that is no longer configured is only logged.
+        """
         chain = self._chains.get(container_id)
         if chain is None:
             await self._network.delete(container_id, netns)
             return
+        has_failed = False
         for plugin in reversed(chain.call.conf.plugins):
-            await self._delete_plugin(plugin, chain)
+            try:
+                await self._delete_plugin(plugin, chain)
+            except (PodwireError, OSError) as error:
+                if not self._is_former_program(plugin["type"], chain.call.conf):
+                    raise
+                has_failed = True
+                self._log_skipped(plugin["type"], error)
+        if has_failed:
+            self._release_addresses(chain)
         self._forget(chain)
+
+    def _is_former_program(self, plugin_type: str, former: NetworkConf) -> bool:
+        """Return whether a plugin of ``former`` is a program that the node no longer uses."""
+        if self._kind(plugin_type, former) is not _Kind.PROGRAM:
+            return False
+        try:
+            current = self._conf()
+        except (CniError, OSError):
+            return False  # The damaged file may still list it.
+        return current is None or plugin_type not in current.types
+
+    def _log_skipped(self, plugin_type: str, error: Exception) -> None:
+        text = (
+            f'plugin type="{plugin_type}" is no longer configured, so its pods are deleted although '
+            f"its DEL failed: {message_on_machine(error, self._root)}.  Their interfaces and "
+            "host-local addresses are released; remove anything else that it has created"
+        )
+        if line := self._skipped_programs.add(plugin_type, text, self._env.clock.monotonic()):
+            self._env.log.warning("%s", line)
+
+    def _release_addresses(self, chain: Chain) -> None:
+        """Release what host-local has allocated for a program that could not do so.
+
+        This must follow the whole chain, because other plugins find their rules by these addresses.
+        The program's interfaces disappear with the network namespace.
+        """
+        from podwire.agents.cni.plugin import release_addresses
+
+        release_addresses(self._root, chain.call.conf.plugins, chain.call.container_id, IFNAME)
 
     async def collect(self, live: list[str]) -> tuple[str, ...]:
         """Clean up sandboxes that are not in ``live``; returns their IDs."""
@@ -272,19 +316,22 @@ class CniRuntime:
 
     async def _abandon(self, chain: Chain, *, with_network: bool) -> None:
         """Give each plugin one DEL for a sandbox that no pod has, and only log the errors."""
-        call = chain.call
+        call, has_failed = chain.call, False
         for plugin in reversed(call.conf.plugins):
             if not with_network and self._kind(plugin["type"], call.conf) is _Kind.NETWORK:
                 continue
             try:
                 await self._delete_plugin(plugin, chain)
             except (PodwireError, OSError) as error:
+                has_failed = True
                 self._env.log.warning(
                     'sandbox %s: plugin type="%s" failed (delete): %s',
                     call.container_id,
                     plugin["type"],
                     message_on_machine(error, self._root),
                 )
+        if has_failed:
+            self._release_addresses(chain)
         self._forget(chain)
 
     async def _delete_plugin(self, plugin: dict[str, Any], chain: Chain) -> None:

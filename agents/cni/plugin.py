@@ -32,7 +32,7 @@ from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Collection
+    from collections.abc import Collection, Iterable
 
     from podwire.emulator.base.eras import CniBehavior
     from podwire.emulator.host.control.wants import Wants
@@ -276,6 +276,23 @@ def ipam_of(root_dir: Path, plugin: dict[str, Any]) -> HostLocal:
     """Return host-local for a plugin's configuration."""
     data_dir = _absolute(plugin["ipam"].get("dataDir") or DATA_DIR)
     return HostLocal(root_dir / data_dir.lstrip("/"), plugin["name"])
+
+
+def release_addresses(
+    root_dir: Path, plugins: Iterable[dict[str, Any]], container_id: str, ifname: str
+) -> None:
+    """Release a container's addresses in each readable network of host-local.
+
+    A script can pass any configuration to host-local, so the network's name is unknown.
+    """
+    data_dirs = {DATA_DIR}
+    for plugin in plugins:
+        with contextlib.suppress(CniError, *MALFORMED):  # it has no valid dataDir
+            data_dirs.add(_absolute(plugin["ipam"]["dataDir"]))
+    for data_dir in sorted(data_dirs):
+        for lock in sorted((root_dir / data_dir.lstrip("/")).glob("*/lock")):
+            with contextlib.suppress(CniError, OSError):
+                HostLocal(lock.parent.parent, lock.parent.name).delete(container_id, ifname)
 
 
 def _absolute(path: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ from tests.support.builders import pod
 
 pytestmark = pytest.mark.slow
 
+EXAMPLES = Path(__file__).parents[3] / "examples/cni"
 NODE = "node-0"
 FIRST = "/etc/cni/net.d/05-first.conflist"
 BRIDGE = {
@@ -57,6 +59,10 @@ class Node:
     async def delete(self, name):
         await self.cluster.delete(f"pod/{name}")
         await self.cluster.wait(f"pod/{name}", "delete")
+
+    async def install_example(self):
+        await self.write("/opt/cni/bin/mine", (EXAMPLES / "mine").read_text())
+        await self.sh((EXAMPLES / "install.sh").read_text())
 
     async def take_calls(self):
         return (await self.sh("cat /tmp/calls; rm /tmp/calls")).splitlines()
@@ -192,3 +198,66 @@ def test_a_plugins_route_to_its_pod_is_not_blamed():
         assert "stray route" not in trace
 
     run(scenario, network="gossip")
+
+
+@pytest.mark.parametrize("removed", ["05-mine.conf", "*"])
+def test_pods_of_a_removed_plugin_are_deleted_and_leave_nothing(removed):
+    async def scenario(node):
+        await node.install_example()
+        first, second = await node.start("one"), await node.start("two")
+        await node.sh(f"rm /opt/cni/bin/mine /etc/cni/net.d/{removed}")
+
+        await node.delete("one")
+        leases = (await node.sh("ls /var/lib/cni/networks/mine")).split()
+        assert first not in leases
+        assert second in leases
+        assert len((await node.sh("ip -o link show master mine0")).splitlines()) == 1
+
+        await node.delete("two")
+        assert not await node.sh("ip -o link show master mine0; ls /var/lib/cni/chains")
+        assert (await node.sh("journalctl -u kubelet")).count("no longer configured") == 1
+        assert "FailedKillPod" not in await node.sh("kubectl get events")
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("damage", "error"),
+    [
+        ("rm /opt/cni/bin/spy", "failed to find plugin"),
+        ("echo 'echo broken >&2; exit 1' > /opt/cni/bin/spy", "broken"),
+        (f"rm /opt/cni/bin/spy; echo '{{' > {FIRST}", "failed to find plugin"),
+    ],
+    ids=["missing", "failing", "damaged-configuration"],
+)
+def test_a_plugin_blocks_deletion_until_it_is_no_longer_configured(damage, error):
+    async def scenario(node):
+        await node.write("/opt/cni/bin/spy", SPY)
+        await node.configure({**BRIDGE, "ipMasq": True}, {"type": "spy"})
+        ip = await node.start("web")
+        leftovers = "ls /var/lib/cni/networks/first; iptables -t nat -S"
+        await node.sh(damage)
+        await node.cluster.delete("pod/web")
+        await node.until_printed("kubectl get events | grep FailedKillPod", error)
+        assert "Terminating" in await node.sh("kubectl get pods")
+        assert (await node.sh(leftovers)).count(ip) == 2
+
+        await node.configure(BRIDGE)
+        await node.cluster.wait("pod/web", "delete")
+        assert ip not in await node.sh(leftovers)
+
+    run(scenario)
+
+
+def test_a_reboot_releases_the_addresses_of_a_removed_plugin():
+    async def scenario(node):
+        await node.install_example()
+        await node.sh("""sed -i 's|"subnet"|"dataDir": "/leases", &|' /etc/cni/net.d/05-*""")
+        ip = await node.start("web")
+        assert ip in await node.sh("ls /leases/mine")
+        await node.sh("rm /opt/cni/bin/mine /etc/cni/net.d/05-mine.conf")
+        async with node.cluster.poweroff(NODE):
+            pass
+        assert (await node.sh("ls /leases/mine")).split() == ["last_reserved_ip.0", "lock"]
+
+    run(scenario)
