@@ -15,7 +15,8 @@ from podwire.emulator.host.linux.core.route_copies import COPY_PROTOCOL
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP = 1, 4, 0x300
 RTMGRP_LINK, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_ROUTE = 0x1, 0x40, 0x400
-RTM_GETROUTE: Final = 26
+RTMGRP_IPV4_RULE, RTMGRP_IPV6_RULE = 0x80, 0x40000
+RTM_GETROUTE, RTM_GETRULE = 26, 34
 NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
 RTM_NEWLINK, RTM_NEWADDR, RTM_DELADDR = 16, 20, 21
 RTM_NEWROUTE, RTM_DELROUTE, RTM_NEWRULE, RTM_DELRULE = 24, 25, 32, 33
@@ -28,7 +29,7 @@ RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC = 1, 4, 5, 7
 RTNH_F_ONLINK: Final = 4
 RT_SCOPE_UNIVERSE, RT_SCOPE_LINK = 0, 253
 RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
-FRA_IIFNAME, FRA_PRIORITY = 3, 6
+FRA_IIFNAME, FRA_PRIORITY, FRA_PROTOCOL = 3, 6, 21
 FR_ACT_TO_TBL: Final = 1
 
 
@@ -57,9 +58,18 @@ def open_socket(groups: int = 0) -> socket.socket:
 
 def dump_routes(sock: socket.socket) -> list[bytes]:
     """Return the body of a message for each route in the socket's namespace."""
+    return _dump(sock, RTM_GETROUTE)
+
+
+def dump_rules(sock: socket.socket) -> list[bytes]:
+    """Return the body of a message for each routing rule in the socket's namespace."""
+    return _dump(sock, RTM_GETRULE)
+
+
+def _dump(sock: socket.socket, request_kind: int) -> list[bytes]:
     request = struct.pack("=B11x", socket.AF_UNSPEC)
     flags = NLM_F_REQUEST | NLM_F_DUMP
-    sock.send(struct.pack("=IHHII", 16 + len(request), RTM_GETROUTE, flags, 1, 0) + request)
+    sock.send(struct.pack("=IHHII", 16 + len(request), request_kind, flags, 1, 0) + request)
     bodies: list[bytes] = []
     while True:
         data, at = sock.recv(65536), 0
@@ -188,6 +198,7 @@ class Netlink:
         if incoming:
             body += attribute(FRA_IIFNAME, incoming)
         if add:
+            body += attribute(FRA_PROTOCOL, bytes([COPY_PROTOCOL]))
             self._request(RTM_NEWRULE, body, NLM_F_CREATE | NLM_F_EXCL)
         else:
             self._request(RTM_DELRULE, body)

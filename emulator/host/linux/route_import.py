@@ -9,8 +9,8 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.linux.core.router_state import parse_route
-from podwire.emulator.host.linux.netlink import delete_dumped_route, dump_routes
+from podwire.emulator.host.linux.core.route_messages import parse_route, rule_omission
+from podwire.emulator.host.linux.netlink import delete_dumped_route, dump_routes, dump_rules
 from podwire.emulator.net.addr import needs_scope
 from podwire.emulator.net.topology import NIC
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from podwire.emulator.host.linux.core.route_messages import Omission
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.netns import NetNs
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     Key = tuple[Prefix, int]
 
 _NOTIFICATION_SIZE: Final = 65536
+# The causes of omissions that are logged for a namespace; each routing table counts as one.
+MAX_LOGGED_CAUSES: Final = 32
 
 
 class RouteImport:
@@ -40,6 +43,7 @@ class RouteImport:
         self._notifications.setblocking(False)
         self._loop.add_reader(self._notifications, self._import)
         self._messages: dict[Key, bytes] = {}
+        self._logged_causes: set[str] = set()
         # The routes that the emulated kernel has accepted.
         self.installed: dict[Key, Route] = {}
         # A pod network can rewrite each route before it is installed, and learn of changes.
@@ -74,7 +78,8 @@ class RouteImport:
                 self._notifications.recv(_NOTIFICATION_SIZE)
         before, self._messages = self._messages, {}
         for message in dump_routes(self._dumps):
-            route = parse_route(message, self._names)
+            route, omission = parse_route(message, self._names)
+            self._log_once(omission)
             if route is not None and (key := (route.dst, route.metric)) not in self._messages:
                 self._messages[key] = message
                 if message != before.get(key) or key not in self.installed:
@@ -82,8 +87,19 @@ class RouteImport:
         for key in self.installed.keys() - self._messages.keys():
             with contextlib.suppress(UsageError):  # it went with its device
                 self._ns.route_del(self.installed.pop(key))
+        for message in dump_rules(self._dumps):
+            self._log_once(rule_omission(message))
         self.on_change()
         self._ns.kernel.wake()
+
+    def _log_once(self, omission: Omission | None) -> None:
+        """Log only the first omission with each cause: a daemon may add thousands of routes."""
+        causes = self._logged_causes
+        if omission is None or omission.cause in causes or len(causes) >= MAX_LOGGED_CAUSES:
+            return
+        causes.add(omission.cause)
+        further = "further" if len(causes) == MAX_LOGGED_CAUSES else "similar"
+        self._log.warning("a real program's %s %s (%s cases are not logged)", *omission, further)
 
     def _with_device(self, route: Route) -> Route:
         """Find the gateway's device: the real eth0 also represents bridges and tunnels."""

@@ -168,10 +168,9 @@ class Runner:
     def watch_routes(self, streams: Sequence[int], name: str) -> Response:
         """Return a sandbox's devices, and netlink sockets for route notifications and dumps."""
         with self._in_network(name):
-            groups = (
-                netlink.RTMGRP_LINK | netlink.RTMGRP_IPV4_ROUTE | netlink.RTMGRP_IPV6_ROUTE,
-                0,
-            )
+            routes = netlink.RTMGRP_IPV4_ROUTE | netlink.RTMGRP_IPV6_ROUTE
+            rules = netlink.RTMGRP_IPV4_RULE | netlink.RTMGRP_IPV6_RULE
+            groups = (netlink.RTMGRP_LINK | routes | rules, 0)
             numbers = {device: number for number, device in socket.if_nameindex()}
             return {"numbers": numbers}, [netlink.open_socket(each).detach() for each in groups]
 

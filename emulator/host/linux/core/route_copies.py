@@ -1,4 +1,4 @@
-"""Marks the real copies of emulated routes; the runner imports this without the network stack."""
+"""Marks Podwire's own real routes and rules; the runner imports this without the network stack."""
 
 from __future__ import annotations
 
