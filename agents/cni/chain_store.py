@@ -29,6 +29,8 @@ class Chain:
     ips: tuple[str, ...] = ()
     # In the format of the specification; only for chains with a program.
     result: dict[str, Any] | None = None
+    # What a real node would treat differently; the kubelet reports it in the pod's events.
+    warnings: tuple[str, ...] = ()
     is_complete: bool = False
     is_stored: bool = False
 

@@ -89,7 +89,9 @@ class CniRuntime:
         self._store = ChainStore(root_dir)
         # By the IDs of their sandboxes.
         self._chains = self._store.load()
-        self._skipped_programs = RateLimitedWarnings()
+        self._warnings = RateLimitedWarnings()
+        # Those of the first configuration, which are logged once.
+        self._logged_warnings: tuple[str, ...] = ()
 
     # Configuration
 
@@ -134,11 +136,22 @@ class CniRuntime:
         conf = self._conf()
         if conf is None:
             return self._network.ready() or NOT_INITIALIZED
+        self._log_new_warnings(conf)
         for plugin in conf.plugins:
             if self._kind(plugin["type"], conf) is _Kind.NETWORK:
                 with given_input(plugin, conf.path):
                     return self._network.ready()
         return None
+
+    def _log_new_warnings(self, conf: NetworkConf) -> None:
+        warnings = self._conf_warnings(conf)
+        for text in warnings:
+            if text not in self._logged_warnings:
+                self._env.log.warning("%s", text)
+        self._logged_warnings = warnings
+
+    def _conf_warnings(self, conf: NetworkConf) -> tuple[str, ...]:
+        return tuple(f"{conf.path.removeprefix(str(self._root))}: {each}" for each in conf.warnings)
 
     def missing_file(self) -> str | None:
         """Return the path of the pod network's file, if only a configuration is lacking."""
@@ -206,8 +219,22 @@ class CniRuntime:
             # If the pod network's own plugin has failed, it has already cleaned up.
             await self._abandon(chain, with_network=has_network)
             raise
+        chain.warnings = self._conf_warnings(conf)
+        if _Kind.PROGRAM in kinds:
+            chain.warnings += self._check_result(chain)
         chain.is_complete = True
         return chain
+
+    def _check_result(self, chain: Chain) -> tuple[str, ...]:
+        """Log and return the warnings about a program's result."""
+        from podwire.agents.cni.exchange import result_warning
+
+        problem = result_warning(chain.result or {})
+        if problem is None:
+            return ()
+        text = f'plugin type="{self._last_with_result(chain.call.conf)}": {problem}'
+        self._warn("result", text)
+        return (text,)
 
     def _last_with_result(self, conf: NetworkConf) -> str:
         """Return the plugin to blame for a result without addresses."""
@@ -283,11 +310,14 @@ class CniRuntime:
 
     def _log_skipped(self, plugin_type: str, error: Exception) -> None:
         text = (
-            f'plugin type="{plugin_type}" is no longer configured, so its pods are deleted although '
-            f"its DEL failed: {message_on_machine(error, self._root)}.  Their interfaces and "
-            "host-local addresses are released; remove anything else that it has created"
+            f'plugin type="{plugin_type}" is no longer configured, so its pods are deleted '
+            f"although its DEL failed: {message_on_machine(error, self._root)}. Their interfaces "
+            "and host-local addresses are released; remove anything else that it has created"
         )
-        if line := self._skipped_programs.add(plugin_type, text, self._env.clock.monotonic()):
+        self._warn(f"DEL of {plugin_type}", text)
+
+    def _warn(self, about: str, text: str) -> None:
+        if line := self._warnings.add(about, text, self._env.clock.monotonic()):
             self._env.log.warning("%s", line)
 
     def _release_addresses(self, chain: Chain) -> None:

@@ -5,15 +5,16 @@ from __future__ import annotations
 import functools
 import json
 import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from podwire.agents.cni.conf_checks import conf_warnings
 from podwire.agents.cni.errors import CniError
+from podwire.agents.cni.versions import select_version
 from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from podwire.emulator.net.addr import Prefix
 
 # Where container runtimes look for configurations, below the node's root.
@@ -84,6 +85,10 @@ class NetworkConf(NamedTuple):
     cni_version: str
     plugins: tuple[dict[str, Any], ...]
     path: str
+    # How a real node would treat the file differently.
+    warnings: tuple[str, ...] = ()
+    # Whether libcni would append the plugins in the directory that has the network's name.
+    allows_plugin_files: bool = False
 
     @property
     def types(self) -> list[str]:
@@ -102,7 +107,8 @@ def parse_conf(text: str, path: str) -> NetworkConf:
     if not isinstance(document, dict) or not document.get("name"):
         raise CniError(f"error parsing configuration {path}: no 'name'")
     _check_file_name(document, "name", path)
-    version = str(document.get("cniVersion", "0.2.0"))
+    is_conflist = path.endswith(".conflist")
+    version = select_version(document, is_list=is_conflist or "plugins" in document)
     plugins = document.get("plugins", [document])
     if not isinstance(plugins, list) or not plugins:
         raise CniError(f"error parsing configuration list {path}: no plugins")
@@ -112,7 +118,14 @@ def parse_conf(text: str, path: str) -> NetworkConf:
             raise CniError(f"error parsing configuration {path}: missing 'type'")
         _check_file_name(plugin, "type", path)
         chained.append({**plugin, "name": document["name"], "cniVersion": version})
-    return NetworkConf(str(document["name"]), version, tuple(chained), path)
+    return NetworkConf(
+        document["name"],
+        version,
+        tuple(chained),
+        path,
+        tuple(conf_warnings(document, is_conflist=is_conflist)),
+        is_conflist and str(document.get("loadOnlyInlinedPlugins")).lower() != "true",
+    )
 
 
 def _check_file_name(document: dict[str, Any], field: str, path: str) -> None:
@@ -129,7 +142,19 @@ def load_conf(directory: Path | str) -> NetworkConf | None:
     except FileNotFoundError:
         return None
     for name in names:
-        if name.endswith((".conf", ".conflist", ".json")):
-            path = f"{directory}/{name}"
-            return parse_conf(read_file(path), path)
+        path = f"{directory}/{name}"
+        if name.endswith((".conf", ".conflist", ".json")) and not os.path.isdir(path):
+            conf = parse_conf(read_file(path), path)
+            return _with_plugin_files_warning(conf) if conf.name in names else conf
     return None
+
+
+def _with_plugin_files_warning(conf: NetworkConf) -> NetworkConf:
+    directory = Path(conf.path).parent / conf.name
+    if not conf.allows_plugin_files or not any(directory.glob("*.conf")):
+        return conf
+    warning = (
+        f"loading plugins from {conf.name}/*.conf is not emulated, so they have no effect; "
+        "move them into 'plugins'"
+    )
+    return conf._replace(warnings=(*conf.warnings, warning))

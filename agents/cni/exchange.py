@@ -94,6 +94,21 @@ def pod_ips(result: dict[str, Any]) -> tuple[str, ...]:
     return tuple(by_version.values())
 
 
+def result_warning(result: dict[str, Any]) -> str | None:
+    """Return why containerd would reject a chain's last result, which ``pod_ips`` accepts."""
+    count = len(result.get("interfaces") or ())
+    for position, each in enumerate(result.get("ips") or ()):
+        index = each.get("interface")
+        if index is None or (type(index) is int and 0 <= index < count):
+            continue
+        return (
+            f"a real node cannot start pods, because 'ips[{position}].interface' in the result "
+            f"is {json.dumps(index)[:MAX_QUOTED]}, and 'interfaces' has length {count}; "
+            "print an unquoted index into 'interfaces', counted from 0, or omit the field"
+        )
+    return None
+
+
 def failure_message(status: int, stdout: str, stderr: str) -> str:
     """Return the message of a plugin's error object, or else both ends of its output."""
     try:

@@ -98,6 +98,8 @@ class PodSandbox:
             self._event("Warning", "DNSConfigForming", text)
         for text in self.current.warnings:
             self._event("Warning", NOT_EMULATED, text)
+        for text in self.current.cni_warnings:
+            self._event("Warning", "CNIMismatch", text)
         pause = Program("/pause", self._now(), lambda _: renew(sandbox_id))
         self.current.pid = node.processes.add_program(pause)
         if node.config.before_containers is not None:

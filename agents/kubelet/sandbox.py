@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class PodAttachment(Protocol):
-    """The result of the network plugin for a pod; one with several addresses has ``ips``."""
+    """The result of the network plugin for a pod; it may also have ``ips`` and ``warnings``."""
 
     @property
     def ip(self) -> str: ...
@@ -88,6 +88,8 @@ class Sandbox:
     pid: int = 0
     # About sysctls of the pod that have no effect.
     warnings: tuple[str, ...] = ()
+    # About a CNI configuration or result that a real node would treat differently.
+    cni_warnings: tuple[str, ...] = ()
     # The last name server that ran in the pod, if any.
     name_servers: list[Callable[[], Replica]] = field(default_factory=list)
     # By the names of the containers that have run in it.
@@ -156,7 +158,14 @@ async def create_sandbox(
         for name in alias.get("hostnames") or ():
             hosts.setdefault(name, []).append(alias["ip"])
     return Sandbox(
-        sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, ips, warnings=warnings
+        sandbox_id,
+        netns,
+        ns,
+        StackNetwork(ns, hosts=hosts),
+        hostname,
+        ips,
+        warnings=warnings,
+        cni_warnings=getattr(attachment, "warnings", ()),
     )
 
 

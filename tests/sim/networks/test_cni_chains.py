@@ -261,3 +261,25 @@ def test_a_reboot_releases_the_addresses_of_a_removed_plugin():
         assert (await node.sh("ls /leases/mine")).split() == ["last_reserved_ip.0", "lock"]
 
     run(scenario)
+
+
+def test_mistakes_that_fail_on_a_real_node_only_warn():
+    file = "/etc/cni/net.d/05-list.conf"
+    conf = {"name": "list", "cniVersions": ["0.4.0", "1.0.0"], "plugins": [BRIDGE, {"type": "spy"}]}
+
+    async def scenario(node):
+        await node.sh("mkdir /etc/cni/net.d/00-backup.conf")
+        await node.write("/opt/cni/bin/spy", SPY.rstrip() + """ | sed 's/"interface": 1/&0/'""")
+        await node.write(file, json.dumps(conf))
+        await node.until_printed("journalctl -u kubelet", f" {file}: a real node rejects")
+        await asyncio.sleep(300)
+        assert (await node.sh("journalctl -u kubelet")).count("a real node rejects") == 1
+
+        assert await node.start("web") == "10.88.0.2"
+        assert json.loads(await node.sh("cat /tmp/ADD"))["cniVersion"] == "1.0.0"
+        events = "kubectl get events | grep CNIMismatch"
+        await node.until_printed(events, f" {file}: a real node rejects")
+        await node.until_printed(events, "'ips[0].interface' in the result is 10")
+        assert "'ips[0].interface'" in await node.sh("journalctl -u kubelet")
+
+    run(scenario)

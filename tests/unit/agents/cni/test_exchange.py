@@ -11,7 +11,13 @@ import pytest
 from podwire.agents.cni.call import Call, given_input
 from podwire.agents.cni.conf import parse_conf
 from podwire.agents.cni.errors import CniError
-from podwire.agents.cni.exchange import failure_message, parse_result, pod_ips, request
+from podwire.agents.cni.exchange import (
+    failure_message,
+    parse_result,
+    pod_ips,
+    request,
+    result_warning,
+)
 from podwire.agents.cni.plugin import NodeCni, ipam_of
 from podwire.agents.cni.portmap import PortMapping
 
@@ -45,6 +51,17 @@ def test_the_addresses_of_other_interfaces_are_not_the_pods():
 def test_a_malformed_result_is_explained(stdout, problem):
     with pytest.raises(CniError, match=re.escape(problem)):
         pod_ips(parse_result(stdout))
+
+
+@pytest.mark.parametrize(
+    ("index", "is_rejected"),
+    [(None, False), (0, False), (1, False), (2, True), (3, True), (-1, True), ("1", True)],
+)
+def test_an_interface_index_that_containerd_rejects_causes_a_warning(index, is_rejected):
+    ips = [{"address": "10.0.0.2/24", "interface": index}]
+    result = {"interfaces": [{"name": "eth0"}, {"name": "eth0"}], "ips": ips}
+    assert pod_ips(result) == ("10.0.0.2",)
+    assert ("'ips[0].interface'" in (result_warning(result) or "")) == is_rejected
 
 
 def test_both_ends_of_a_long_stderr_are_quoted():
