@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from google.protobuf import reflection
 from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
 from google.protobuf.message import Message
 
 # Virtual time loads these messages into the test's process, where the application may register
@@ -32,6 +31,24 @@ SERVER_STREAMS: Final = CLIENT_STREAMS | {
 }
 
 
+class Enum:
+    """A top-level enum, with the part of protoc's interface that etcd uses.
+
+    protobuf's class for this is internal, so any of its releases may change it.
+    """
+
+    ValueType: Final = int
+
+    def __init__(self, descriptor: Any) -> None:
+        self.DESCRIPTOR = descriptor
+
+    def Name(self, number: int) -> str:  # noqa: N802
+        """Return the name of a value; raise ValueError if the enum has no such value."""
+        if number not in self.DESCRIPTOR.values_by_number:
+            raise ValueError(f"the enum {self.DESCRIPTOR.name} has no value {number}")
+        return str(self.DESCRIPTOR.values_by_number[number].name)
+
+
 def define_messages(module: dict[str, Any], serialized: bytes) -> Any:
     """Add a file's top-level messages and enums to a module's globals; return its descriptor."""
     # The runtime in C has separate classes of the same shape, which the type stubs lack.
@@ -39,7 +56,7 @@ def define_messages(module: dict[str, Any], serialized: bytes) -> Any:
     metaclass: Any = vars(reflection)["GeneratedProtocolMessageType"]
     file = pool.AddSerializedFile(serialized)
     for name, enum in file.enum_types_by_name.items():
-        module[name] = EnumTypeWrapper(enum)
+        module[name] = Enum(enum)
         module.update({value.name: value.number for value in enum.values})
     for name, descriptor in file.message_types_by_name.items():
         attributes = {"DESCRIPTOR": descriptor, "__module__": module["__name__"]}
