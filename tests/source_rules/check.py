@@ -22,6 +22,7 @@ RULES: Final = (
     names.identified_eras,
     names.network_names,
     patches.patches_of_imports,
+    patches.private_imports_of_libraries,
     patches.private_parts_of_aiohttp,
     suggestions.formatted_commands,
     suggestions.subcommands_that_the_page_lacks,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import sys
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -12,6 +13,8 @@ if TYPE_CHECKING:
 
 FENCED: Final = ("emulator/base/cpython/", "emulator/host/")
 AIOHTTP_ADAPTER: Final = ("emulator/net/aio/stack_http.py", "emulator/net/aio/stack_connector.py")
+# pyproject.toml limits these dependencies to their tested minor versions.
+BOUNDED: Final = ("aiohttp",)
 # Attributes that the standard library documents as settings.
 SETTINGS: Final = {
     *("sys.stdout", "sys.stderr", "sys.pycache_prefix", "sys.dont_write_bytecode"),
@@ -47,3 +50,19 @@ def private_parts_of_aiohttp(file: SourceFile) -> Iterator[ast.AST]:
             case ast.Name("request" | "response" | "session" | "connector"):
                 if node.attr.startswith("_") and node.attr not in ("_replace", "_asdict"):
                     yield node
+
+
+def private_imports_of_libraries(file: SourceFile) -> Iterator[ast.AST]:
+    """Import private parts only of a dependency that is limited to its tested minor version."""
+    # The table of patches has the tested versions of the libraries that users' tests bring.
+    if file.path.startswith("emulator/testing/"):
+        return
+    imports = [(node, alias.name) for node in file.nodes(ast.Import) for alias in node.names]
+    for node in file.nodes(ast.ImportFrom):
+        imports += [(node, f"{node.module}.{alias.name}") for alias in node.names]
+    for node, name in imports:
+        package, *parts = name.split(".")
+        if package in sys.stdlib_module_names or package in ("podwire", *BOUNDED):
+            continue
+        if any(part.startswith("_") or part == "internal" for part in parts):
+            yield node

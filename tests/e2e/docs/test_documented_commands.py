@@ -28,6 +28,11 @@ README: Final = "README.md"
 GETTING_STARTED: Final = "docs/getting-started.md"
 INCIDENTS: Final = "docs/incidents.md"
 REACH: Final = "docs/reach.md"
+PYTEST: Final = (
+    *(sys.executable, "-m", "pytest", "-q", "-W", "error"),
+    # Without this setting, pytest-asyncio warns.
+    *("-o", "asyncio_default_fixture_loop_scope=function"),
+)
 # These pages are run from the section "An example" to the one that removes the cluster.
 TOPICS: Final = ("flannel", "calico", "weave", "services")
 EXAMPLE: Final = re.compile(r"\n## An example\n.*?\npodwire down\n.*?(?=\n## |\Z)", re.DOTALL)
@@ -156,15 +161,17 @@ def run_python_examples(page: str, podwire: Podwire, tmp_path: Path) -> None:
     assert paths
     for path, example in zip(paths, examples, strict=True):
         path.write_text(example.replace('"examples/', f'"{ROOT}/examples/'))
-    done = podwire.run([sys.executable, "-m", "pytest", "-q", *map(str, paths)])
+    done = podwire.run([*PYTEST, *map(str, paths)])
     assert f"{len(paths)} passed" in done.out
 
 
 def test_the_guide_on_tests_passes_as_one_file(home: Path, tmp_path: Path) -> None:
-    source = "\n\n".join(read("docs/testing.md").python)
+    # test_testing_guides.py runs the listing that needs a second environment.
+    listings = [each for each in read("docs/testing.md").python if ".venv/" not in each]
+    source = "\n\n".join(listings)
     path = tmp_path / "test_prices.py"
     path.write_text(source.replace('"examples/', f'"{ROOT}/examples/'))
-    done = Podwire(home, "podwire").run([sys.executable, "-m", "pytest", "-q", str(path)])
+    done = Podwire(home, "podwire").run([*PYTEST, str(path)])
     assert f"{source.count('def test_')} passed" in done.out
 
 

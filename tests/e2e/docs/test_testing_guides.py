@@ -1,4 +1,4 @@
-"""Runs the listings of the guides on testing with a reader's pytest, in virtual time."""
+"""Runs the listings of the guides on testing with a reader's pytest."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.inner_pytest import run_plain_pytest
-from tests.support.paths import ROOT
+from tests.support.paths import PEERS, ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,14 +18,36 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 SEARCH: Final = "fault-search"
+OLD_SHOP: Final = """
+import aiohttp
+from aiohttp import web
+
+async def page(request):
+    return web.Response(status=200 if aiohttp.__version__.startswith("3.13.") else 500)
+
+app = web.Application()
+app.router.add_get("/", page)
+web.run_app(app, port=8080)
+"""
 
 
-@pytest.mark.parametrize("page", ["serving", "virtual-time"])
+@pytest.mark.parametrize("page", ["../README", "serving", "virtual-time"])
 def test_a_guide_passes_as_one_file(page: str, tmp_path: Path) -> None:
     source = listing("python", page)
-    code, output = run_plain_pytest(tmp_path, {"test_guide.py": source})
+    code, output = run_plain_pytest(tmp_path, {"test_guide.py": source}, "-W", "error")
     assert code == 0, output
     assert f"{source.count('def test_')} passed" in output
+
+
+def test_an_application_with_an_older_aiohttp_runs_in_its_environment(tmp_path: Path) -> None:
+    if not (PEERS / "old-aiohttp").is_dir():
+        pytest.skip("needs old-aiohttp: run .ci/install-peers")
+    (tmp_path / ".venv").symlink_to(PEERS / "old-aiohttp")
+    source = listing("python", "testing", "A project with other dependencies")
+    files = {"test_shop.py": source, "shop.py": OLD_SHOP}
+    code, output = run_plain_pytest(tmp_path, files, "-W", "error")
+    assert code == 0, output
+    assert "1 passed" in output
 
 
 def test_a_failed_test_has_the_documented_report(tmp_path: Path) -> None:
