@@ -2,6 +2,7 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN := $(VENV)/bin
+DEV_LOCK = requirements-dev.lock
 # Most modules of the packages are never imported; the others are compiled when they are.
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
 # uv takes a tenth of pip's time.  It uses pip's index; pip takes over where that is not enough.
@@ -15,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help affected test-released record-runs search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
-  gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
+  test-newest readme-examples gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
   soak socket-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
@@ -26,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 setup: $(VENV)/.installed ## Create the virtual environment, with the locked dependencies
 
 # An environment that has only the installers.
-$(VENV)/.created: requirements-dev.lock
+$(VENV)/.created: $(DEV_LOCK)
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
 	  { echo "podwire needs Python 3.11 or newer; set PYTHON=..." >&2; exit 2; }
 	@# A zip archive turns these links into text files and an sdist omits them; mypy needs them.
@@ -35,13 +36,13 @@ $(VENV)/.created: requirements-dev.lock
 	$(PYTHON) -m venv $(VENV)
 	@# Compile bytecode concurrently: with PYTHONDONTWRITEBYTECODE, no start would write it.
 	@$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
-	  awk '/^[a-z]/ { is_uv = /^uv==/ } is_uv' requirements-dev.lock | \
+	  awk '/^[a-z]/ { is_uv = /^uv==/ } is_uv' $(DEV_LOCK) | \
 	  $(PIP) --require-hashes -r /dev/stdin && wait $$!
 	@touch $@
 
 # Podwire and what it needs to run, without the development tools.  The build backend is installed
 # in a temporary environment.
-$(VENV)/.runtime: export UV_BUILD_CONSTRAINT = requirements-dev.lock
+$(VENV)/.runtime: export UV_BUILD_CONSTRAINT = $(DEV_LOCK)
 $(VENV)/.runtime: $(VENV)/.created requirements.lock pyproject.toml
 	@echo "Installing Podwire and its dependencies in $(VENV)"
 	@$(call install,--require-hashes -r requirements.lock)
@@ -50,7 +51,7 @@ $(VENV)/.runtime: $(VENV)/.created requirements.lock pyproject.toml
 	@touch $@
 
 $(VENV)/.installed: $(VENV)/.created pyproject.toml
-	$(call install,--require-hashes -r requirements-dev.lock)
+	$(call install,--require-hashes -r $(DEV_LOCK))
 	$(call install,--no-deps --no-build-isolation -e .)
 	@$(COMPILE_IMPORTS)
 	@touch $@ $(VENV)/.runtime
@@ -169,6 +170,14 @@ test-compose: setup ## Test compose.yaml on a Docker engine
 
 test-lowest: setup ## Test with the oldest Python and the lowest versions of the dependencies
 	PATH="$(abspath $(BIN)):$$PATH" HYPOTHESIS_PROFILE=$(HYPOTHESIS_PROFILE) $(TIMED) tests/lowest/run
+
+test-newest: setup ## Test with the newest allowed versions of the dependencies
+	PATH="$(abspath $(BIN)):$$PATH" tests/newest/run PYTHON=$(abspath $(BIN))/python
+
+# The tests in the README and in the guides, as their readers run them.
+readme-examples: setup
+	$(PYTEST) tests/e2e/docs/test_documented_commands.py tests/e2e/docs/test_testing_guides.py \
+	  -k "guide_on_tests or a_guide_passes"
 
 # Virtual time and the README's examples on macOS.  On Linux, tests/support/macos imitates it.
 MACOS_PATHS = tests/sim tests/unit/base/test_linux.py tests/unit/net/stack tests/unit/userland \

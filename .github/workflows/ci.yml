@@ -44,6 +44,20 @@ jobs:
           init-shell: none
       - run: bash .ci/run ${{ matrix.arguments }}
 
+  # New releases of the dependencies would fail unrelated pushes, so only the weekly run tries them.
+  newest:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.14"
+      - run: make test-newest
+
   # The locked google-re2 has no wheels for older versions of macOS.
   macos:
     runs-on: macos-15

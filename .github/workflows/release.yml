@@ -77,9 +77,23 @@ jobs:
           path: wheelhouse/*.whl
           if-no-files-found: error
 
+  newest:
+    name: newest allowed dependencies
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.14"
+      - run: make test-newest
+
   attach:
     if: github.event_name == 'release'
-    needs: [pure, compiled]
+    needs: [pure, compiled, newest]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -1,0 +1,1 @@
+"""The tests with the newest versions that the dependencies' bounds allow: see ``run``."""
