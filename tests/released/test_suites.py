@@ -30,6 +30,12 @@ def test_expected(): raise ValueError("corrected")
 def test_other_error(): raise ValueError("broken")
 def test_passes(): pass
 """
+WARNINGS = """
+import subprocess, sys
+WARN = "import warnings; warnings.warn('new', RuntimeWarning)"
+def test_here(): exec(WARN)
+def test_in_a_program(): subprocess.run([sys.executable, "-c", WARN], check=True)
+"""
 
 
 def selected(root: Path, source: str) -> dict[str, str]:
@@ -74,6 +80,15 @@ def test_an_expected_failure_must_fail_with_its_error(
         ("FAILED", "test_other_error"),
         ("FAILED", "test_passes"),
     ]
+
+
+def test_warnings_can_be_errors_in_a_test_and_in_its_programs(
+    release: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    (release / "test_it.py").write_text(WARNINGS)
+    assert run_tests(release, []) == 0
+    assert run_tests(release, [], warnings_are_errors=True) == 1
+    assert "2 failed" in capfd.readouterr().out
 
 
 def test_another_copy_of_podwire_stops_the_run(

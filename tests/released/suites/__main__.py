@@ -26,11 +26,18 @@ RELEASES: Final = {
     "0.4.0": "fefc9292",
     "0.3.0": "9278417b",
 }
+LAST_RELEASE: Final = next(iter(RELEASES))
 EXPECTED_FAILURES: Final = Path(__file__).with_name("expected_failures.toml")
 
 
-def run_tests(root: Path, failures: list[dict[str, Any]], *arguments: str) -> int:
-    """Run pytest in a release's directory, and return its exit code."""
+def run_tests(
+    root: Path, failures: list[dict[str, Any]], *arguments: str, warnings_are_errors: bool = False
+) -> int:
+    """Run pytest in a release's directory, and return its exit code.
+
+    ``warnings_are_errors`` also applies to the programs and the sessions of pytest that the tests
+    start, which the release's own filters do not reach.
+    """
     by_test = {test: each for each in failures for test in each["tests"]}
     (root / plugin.SETTINGS_FILE).write_text(json.dumps({"tree": str(THIS), "failures": by_test}))
     shutil.copy(plugin.__file__, root / "released_plugin.py")
@@ -41,6 +48,8 @@ def run_tests(root: Path, failures: list[dict[str, Any]], *arguments: str) -> in
         # The releases' own configuration has the directories of the other examples.
         "PYTHONPATH": str(root / "examples/testing/databases"),
     }
+    if warnings_are_errors:
+        env["PYTHONWARNINGS"] = "error"
     command = (sys.executable, "-m", "pytest", "-p", "released_plugin", *arguments)
     return subprocess.run(command, cwd=root, env=env, check=False).returncode
 
@@ -66,7 +75,13 @@ def main() -> int:
                 file.write_text(with_optional_internals(file.read_text()))
             if selected:
                 options = ("--hypothesis-profile=brief", *sys.argv[1:])
-                codes[version] = run_tests(root, expected.get(commit, []), *selected, *options)
+                codes[version] = run_tests(
+                    root,
+                    expected.get(commit, []),
+                    *selected,
+                    *options,
+                    warnings_are_errors=version == LAST_RELEASE,
+                )
             newer = tests
     # A filter may match the tests of only one release.
     ran = {
