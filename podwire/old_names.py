@@ -15,7 +15,6 @@ import contextlib
 import importlib
 import importlib.util
 import sys
-import warnings
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
@@ -160,27 +159,21 @@ def adopt(name: str) -> None:
 
 
 def _warn_deprecated(name: str) -> None:
-    """Warn at the statement that imports an old top-level name, without failing the import.
+    """Warn at the statement that imports an old top-level name."""
+    from podwire.emulator.base.shown_warnings import show_warning
 
-    If warnings are errors, the warning is only shown.  An exception would break released programs,
-    and libraries that try ``import agents`` to detect another package, as sentry-sdk does.
-    """
-    warning = DeprecationWarning(
-        f"{name!r} is a deprecated name of Podwire's package {_TODAY}{name}; import that instead. "
-        f"If you meant another project's {name!r}, install it in this environment."
-    )
-    frame = sys._getframe()
+    frame, stacklevel = sys._getframe(), 1
     while frame.f_back is not None:
         module = frame.f_globals.get("__name__", "")
         if module not in (__name__, name) and module.partition(".")[0] != "importlib":
             break
-        frame = frame.f_back
-    file, line = frame.f_code.co_filename, frame.f_lineno
-    importer = frame.f_globals.get("__name__", file)
-    try:
-        warnings.warn_explicit(warning, DeprecationWarning, file, line, importer)
-    except DeprecationWarning:
-        warnings.showwarning(warning, DeprecationWarning, file, line)
+        frame, stacklevel = frame.f_back, stacklevel + 1
+    show_warning(
+        f"{name!r} is a deprecated name of Podwire's package {_TODAY}{name}; import that instead. "
+        f"If you meant another project's {name!r}, install it in this environment.",
+        DeprecationWarning,
+        stacklevel=stacklevel,
+    )
 
 
 class OldNames:

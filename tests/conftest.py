@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
 from podwire.emulator.cluster.client import packet_path
+from tests.support.defect_warnings import DefectWarnings
 from tests.support.paths import PEERS
 
 if TYPE_CHECKING:
@@ -83,6 +84,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     if stale := packet_path.inspect().stale:
         raise pytest.UsageError(f"the packet path is stale: {stale}; make compiled, or make pure")
+    config.pluginmanager.register(DefectWarnings())
     if config.getoption("--hypothesis-profile", None) in ("quick", "brief", "mutants"):
         providers._get_local_constants = lambda: providers._local_constants
 

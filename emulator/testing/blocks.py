@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-import warnings
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.shown_warnings import Raisable, show_warning
 from podwire.emulator.testing.event_loop import running_loop
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Block(AbstractAsyncContextManager[T]):
     def __del__(self) -> None:
         if not self._is_used:
             text = f"cluster.{self._name}(…) had no effect: {self._hint}"
-            warnings.warn(text, RuntimeWarning, stacklevel=2)
+            show_warning(text, RuntimeWarning, stacklevel=2, raisable=Raisable.UNUSED_BLOCK)
 
     if not TYPE_CHECKING:  # type checkers already reject these
 

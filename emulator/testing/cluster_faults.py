@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base import features
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.cluster.faults import disruptions
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
@@ -224,7 +224,7 @@ class ClusterFaults(ClusterObjects):
         impairment = impairment_of(settings)
         check_impairment(impairment)
         if warning := ineffective_setting(impairment):
-            warnings.warn(warning, RuntimeWarning, stacklevel=3)
+            show_warning(warning, RuntimeWarning, stacklevel=3)
         return self._inject("impair", near, far, one_way=one_way, namespace=namespace, **settings)
 
     async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
@@ -265,7 +265,7 @@ class ClusterFaults(ClusterObjects):
         injector = await self._injector()
         faults = await injector.plan(kind, near, far, **options)
         for warning in await injector.incident_warnings(faults):
-            warnings.warn(warning, RuntimeWarning, stacklevel=3)
+            show_warning(warning, RuntimeWarning, stacklevel=3)
         began_at = cluster_time()
         with contextlib.ExitStack() as stack:
             crashed = await self._crashed_by(faults, injector)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Self
 
 from podwire.emulator.base.cpython.collector import COLLECTOR
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.host.server_programs import untested_warning
 from podwire.emulator.testing.backends.processes import Processes, RealTime
@@ -18,7 +19,6 @@ from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.known_exits import KnownExits
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.shortcut_warning import ShortcutWarning
-from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 import aiohttp
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
     program_pod,
@@ -41,7 +42,6 @@ from podwire.emulator.testing.serving.process import check_startup_timeout
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
 from podwire.emulator.testing.serving.replicas import Replicas, is_running
-from podwire.emulator.testing.shown_warnings import show_warning
 from podwire.emulator.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:

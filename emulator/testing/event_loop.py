@@ -7,7 +7,7 @@ import sys
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.shown_warnings import show_warning
+from podwire.emulator.base.shown_warnings import show_warning
 
 USE_ASYNCIO: Final = "with anyio, let the fixture anyio_backend return 'asyncio'"
 FROZEN: Final = (

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import warnings
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base import features
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_bytes
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.kube.apimachinery.objects import is_true, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import DEFINITIONS
@@ -60,7 +60,7 @@ def read_manifest(manifest: Manifest) -> list[Object]:
         names = map(str, _files(Path(manifest)))
         objects = [obj for name in names for obj in collector.read(read_bytes(name), name)]
     for warning in lost:
-        warnings.warn(warning, RuntimeWarning, stacklevel=3)
+        show_warning(warning, RuntimeWarning, stacklevel=3)
     return objects
 
 

@@ -11,11 +11,11 @@ import atexit
 import functools
 import sys
 import time
-import warnings
 from datetime import date
 from types import BuiltinFunctionType, CodeType
 from typing import Any, Final
 
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.testing.instances.errors import COLLECTORS, ServedError, is_users
 from podwire.emulator.testing.simulation.membership import THREAD
 
@@ -59,7 +59,7 @@ def _monitor(monitoring: Any) -> None:
         # With time-machine, the result can be right.
         if THREAD.simulation is not None and function() != date(*time.localtime()[:3]):
             _tell_search(code)
-            warnings.warn(MESSAGE, RuntimeWarning, stacklevel=2)
+            show_warning(MESSAGE, RuntimeWarning, stacklevel=2)
         return None
 
     monitoring.use_tool_id(TOOL_ID, "podwire dates")

@@ -13,7 +13,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.testing.shown_warnings import show_warning
+from podwire.emulator.base.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence

@@ -11,11 +11,11 @@ import contextlib
 import inspect
 import json
 import threading
-import warnings
 import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.shown_warnings import Raisable, show_warning
 from podwire.emulator.base.truth_tests import is_success
 from podwire.emulator.testing.cluster import Cluster
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
@@ -319,7 +319,14 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
         _bound(block, self, *args, **options)  # wrong arguments fail before the block is entered
         manager = enter(self, args, options, lambda: warning.detach())
         text = f"cluster.{name}(…) had no effect: use 'with cluster.{name}(…):'"
-        warning: Any = weakref.finalize(manager, warnings.warn, text, RuntimeWarning, 2)
+        warning: Any = weakref.finalize(
+            manager,
+            show_warning,
+            text,
+            RuntimeWarning,
+            stacklevel=2,
+            raisable=Raisable.UNUSED_BLOCK,
+        )
         return manager
 
     doc = f"{_summary(method)}  See ``Cluster.{name}``."

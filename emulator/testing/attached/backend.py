@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.waits import shielded
@@ -41,7 +42,6 @@ from podwire.emulator.testing.attached.recorder import Recorder, RecordingClient
 from podwire.emulator.testing.backends.machines import not_running
 from podwire.emulator.testing.backends.processes import RealTime, run_blocking
 from podwire.emulator.testing.instances.instance import outside_pods
-from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.client.operator import Operator
-from podwire.emulator.testing.shown_warnings import show_warning
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

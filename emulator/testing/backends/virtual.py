@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
-import warnings
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
@@ -51,7 +51,7 @@ class Simulated(Machines):
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
         for warning in spec_warnings(spec):
-            warnings.warn(warning, RuntimeWarning, stacklevel=2)
+            show_warning(warning, RuntimeWarning, stacklevel=2)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None

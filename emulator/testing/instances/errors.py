@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import sysconfig
 import traceback
-import warnings
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from podwire.emulator.base.installation import IMPORT_ROOT
+from podwire.emulator.base.shown_warnings import show_warning
 
 # Of one program; a repeated error counts once, and the first fatal one is always kept.
 MAX_ERRORS: Final = 20
@@ -124,7 +124,4 @@ def has_users_assertion(error: BaseException) -> bool:
 
 def warn(text: str) -> None:
     """Show a warning, also under ``-W error``: a test may provoke errors in served code."""
-    try:
-        warnings.warn(text.rstrip(), ServedCodeWarning, stacklevel=1)
-    except ServedCodeWarning as warning:
-        warnings.showwarning(warning, ServedCodeWarning, __file__, 0)
+    show_warning(text.rstrip(), ServedCodeWarning)

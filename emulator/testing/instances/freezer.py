@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import sys
-import warnings
 import weakref
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ def can_hold(loop: asyncio.AbstractEventLoop) -> bool:
 def hold(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> None:
     """Stop running the callbacks in whose context ``variable`` is ``owner``."""
     if not can_hold(loop):
-        warnings.warn(
+        show_warning(
             f"stopping served code is not emulated on {type(loop).__module__}: its tasks keep "
             "running; use asyncio's event loop",
             RuntimeWarning,

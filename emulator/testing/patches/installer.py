@@ -8,13 +8,13 @@ import gc
 import pkgutil
 import sys
 import threading
-import warnings
 from collections import Counter
 from collections.abc import Callable
 from types import BuiltinFunctionType, ClassMethodDescriptorType, MethodType
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython import redirects, tuning
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.testing.patches.import_hook import ImportHook
 from podwire.emulator.testing.patches.table import (
     ADDED_IN,
@@ -97,7 +97,7 @@ class PatchSet:
     def _install(self, instance: object, undo: contextlib.ExitStack) -> None:
         if untested := tuning.reason_untested():
             risk = "code may escape its pod or virtual time"
-            warnings.warn(f"Podwire is {untested}: {risk}", RuntimeWarning, stacklevel=1)
+            show_warning(f"Podwire is {untested}: {risk}", RuntimeWarning, stacklevel=1)
         self._prepare()
         undo.enter_context(self._around())
         later: dict[str, Callable[[], None]] = {}
@@ -204,7 +204,7 @@ def _warn_missing(target: str) -> None:
         return
     if sys.version_info < ADDED_IN_PYTHON.get(target, ()):
         return
-    warnings.warn(
+    show_warning(
         f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "
         f"lacks. The patch {reason}. Use a tested version: {library.tested}",
         RuntimeWarning,

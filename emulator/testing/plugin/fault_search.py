@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.base.clock import unfrozen_s
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.testing.instances.errors import failure_of, warn
 from podwire.emulator.testing.plugin import long_searches
 from podwire.emulator.testing.plugin.fixture_labels import labels_of
@@ -68,7 +69,7 @@ def _search(test: VirtualTest) -> None:
     __tracebackhide__ = True
     if test.item.config.getoption("trace", False):
         message = "--trace stops only in a search's failed run; remove explore to trace another"
-        test.item.warn(pytest.PytestWarning(message))
+        show_warning(message, pytest.PytestWarning)
     result = _explore(test)
     test.summary, run, outcome = result.summary, result.run, result.outcome
     if run is None or outcome is None:

@@ -124,8 +124,13 @@ def test_an_untested_python_causes_a_warning(monkeypatch: pytest.MonkeyPatch) ->
         simulation.run(asyncio.sleep(1))
 
 
-def test_a_warning_that_is_an_error_leaves_no_patch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_installation_leaves_no_patch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("ssl.SSLObject")  # the clocks are patched before it
-    with pytest.raises(RuntimeWarning, match=r"SSLObject\.do_handshake"):
+
+    def fail(text: str, *_: object, **__: object) -> None:
+        raise RuntimeError(text)
+
+    monkeypatch.setattr("podwire.emulator.testing.patches.installer.show_warning", fail)
+    with pytest.raises(RuntimeError, match=r"SSLObject\.do_handshake"):
         Simulation(1)
     assert type(time.monotonic) is type(len)  # while it is redirected, it has another class

@@ -143,9 +143,11 @@ async def test_a_record_must_name_what_its_controller_uses(
 
     def write_event(context: ControllerContext) -> None:
         context.emit(Emit({"kind": "Node", "name": "n"}, "Normal", "Surprise", "!"))
+        raise EOFError  # stops the controllers
 
     monkeypatch.setitem(globals(), "CONTROLLER", ControllerRecord("careless", write_event, ()))
     async with FakeApi() as api:
         config = ControllersConfig(api.config, controllers=(__name__,))
-        with pytest.raises(UserWarning, match="careless emits the event Surprise: add it"):
+        warning = pytest.warns(UserWarning, match="careless emits the event Surprise: add it")
+        with warning, pytest.raises(EOFError):
             await run_controllers(config, RoleEnv(real_clock(), random.Random(7)))
