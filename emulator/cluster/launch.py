@@ -22,10 +22,11 @@ from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.directory import report_unwritable
 from podwire.emulator.cluster.state.issuance import write_credentials
-from podwire.emulator.cluster.state.retention import End
+from podwire.emulator.cluster.state.retention import Disposal, End
 from podwire.emulator.cluster.state.stored import (
     how_to_go_on,
     read_record,
+    release_renamed,
     save_to_disk,
     write_record,
 )
@@ -58,10 +59,10 @@ AUTHORITY: Final = "podwire.emulator.cluster.state.authority"
 
 
 class Ended(NamedTuple):
-    """How a cluster stopped: the reason, if unrequested, and whether it can be resumed."""
+    """How a cluster stopped: the reason, if unrequested, and how to resume it, if it is kept."""
 
     reason: str | None
-    is_kept: bool
+    notice: str
 
 
 def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) -> ClusterPlan:
@@ -129,11 +130,13 @@ def supervise(
     zygote: int | None = None
     credentials: Helper | None = None
     listener: socket.socket | None = None
-    is_kept = retention.keeps(End.FAILURE, was_up=False)
+    disposal = retention.disposal(End.FAILURE, was_up=False)
 
     def ended(end: End, was_up: bool) -> None:
-        nonlocal is_kept
-        is_kept = retention.keeps(end, was_up=was_up) and directory.has_files()
+        nonlocal disposal
+        disposal = retention.disposal(end, was_up=was_up)
+        if not directory.has_files():
+            disposal = Disposal.REMOVE
 
     def going_down() -> None:
         # A suspended process would neither exit nor report the exit of others.
@@ -166,17 +169,29 @@ def supervise(
             retention,
             signals,
         )
-        return Ended(asyncio.run(supervising), is_kept)
+        reason = asyncio.run(supervising)
     except UsageError:
         raise
     except PodwireError as error:
+        if disposal is Disposal.RENAME:
+            disposal = Disposal.KEEP  # where the error says that it is
+        is_kept = disposal is Disposal.KEEP
         raise PodwireError(_with_logs(error, plan, directory, is_kept=is_kept)) from None
     finally:
         _release(credentials, (channel, listener), zygote)
-        if is_kept:
-            directory.leave()
-        else:
-            directory.remove()
+        notice = _dispose(directory, disposal)
+    return Ended(reason, notice)
+
+
+def _dispose(directory: ClusterDirectory, disposal: Disposal) -> str:
+    """Unlock the directory of a cluster that has stopped; returns how to resume it, or ""."""
+    if disposal is Disposal.RENAME:
+        return release_renamed(directory)
+    if disposal is Disposal.REMOVE:
+        directory.remove()
+        return ""
+    directory.leave()
+    return how_to_go_on(directory.path)
 
 
 async def _claim_external_etcd(plan: ClusterPlan) -> None:
@@ -290,7 +305,7 @@ async def _supervise(
         nonlocal is_announced
         status = supervisor.status()
         if signals.first is not None:
-            return  # it interrupted the start, which must not remove a resumed cluster
+            return  # it interrupted the start, which must not rename a resumed cluster
         is_announced = True
         if abort_descriptor is not None:
             loop.remove_reader(abort_descriptor)

@@ -27,7 +27,6 @@ from podwire.emulator.cluster.state.log_lines import LogLines
 from podwire.emulator.cluster.state.retention import RetentionPolicy, Start
 from podwire.emulator.cluster.state.stored import (
     has_state,
-    how_to_go_on,
     open_directory,
     read_record,
     reject_existing,
@@ -218,8 +217,7 @@ def run_plan(
         was_up = True
         progress.finish()
         print(next_steps(plan, lifetime, time.monotonic() - started_at))
-        what = "the cluster" if plan.runs_servers else "this machine's part of the cluster"
-        print(f"Press Ctrl-C to stop and remove {what}.", flush=True)
+        print(_prompt(plan, retention), flush=True)
         # In a thread: a terminal that stops reading must not stop the cluster.
         arguments = (plan.log("supervisor").parent, going_down)
         threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
@@ -244,11 +242,19 @@ def run_plan(
         progress.finish()
     where = "" if plan.runs_servers else " on this machine"
     print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
-    if end.is_kept:
-        print(how_to_go_on(directory.path))
+    if end.notice:
+        print(end.notice)
     if not was_up and signals.first == signal.SIGINT:
         raise KeyboardInterrupt
     return 0
+
+
+def _prompt(plan: ClusterPlan, retention: RetentionPolicy) -> str:
+    """Describe what Ctrl-C does to a cluster in the foreground."""
+    what = "the cluster" if plan.runs_servers else "this machine's part of the cluster"
+    if retention.is_resumed and (plan.runs_servers or plan.nodes):
+        return f"Press Ctrl-C to stop {what} and keep it under another name."
+    return f"Press Ctrl-C to stop and remove {what}."
 
 
 def _show_logs(folder: Path, stop: threading.Event) -> None:

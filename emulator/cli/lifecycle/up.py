@@ -67,7 +67,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-d",
         "--detach",
         action="store_true",
-        help="run in the background, and return when the cluster is ready",
+        help="run in the background, and return when the cluster is ready (default: run until "
+        "Ctrl-C, which removes a new cluster and renames a resumed one to NAME-old)",
     )
     add_lifetime_options(parser)
     # The mapping of a podwire.Cluster: errors do not name it, and no path is relative to it.

@@ -12,7 +12,7 @@ from podwire.emulator.cluster.multihost.first.shutdown import end_members
 from podwire.emulator.cluster.multihost.keeper import RosterKeeper
 from podwire.emulator.cluster.multihost.member.follower import Follower
 from podwire.emulator.cluster.multihost.sharing.service import Sharing
-from podwire.emulator.cluster.state.retention import End
+from podwire.emulator.cluster.state.retention import Disposal, End
 from podwire.emulator.cluster.state.stored import record_rejection
 from podwire.emulator.host.sockets.health import health_server
 
@@ -90,14 +90,19 @@ class Machines:
             self._supervisor.fail(f"{type(error).__name__}: {error}")
 
     async def close(self, retention: RetentionPolicy | None) -> None:
-        """Stop the tasks; if the files will be deleted, notify the other machines first."""
+        """Stop the tasks; notify the other machines first if the cluster loses its name."""
         supervisor = self._supervisor
         if supervisor.rejection is not None:
             record_rejection(supervisor.plan.directory, supervisor.rejection)
         end = supervisor.end or End.FAILURE
-        if retention is not None and not retention.keeps(end, was_up=supervisor.was_up):
-            follower = self._follower
-            await (end_members(supervisor.plan) if follower is None else follower.leave())
+        disposal = Disposal.KEEP
+        if retention is not None:
+            disposal = retention.disposal(end, was_up=supervisor.was_up)
+        if disposal is not Disposal.KEEP:
+            if self._follower is None:
+                await end_members(supervisor.plan, keep=disposal is Disposal.RENAME)
+            else:
+                await self._follower.leave()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

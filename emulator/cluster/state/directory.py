@@ -171,10 +171,18 @@ class ClusterDirectory:
             (self.path / DISPOSABLE).unlink()
 
     def move_to(self, name: str) -> None:
-        """Give the stored cluster in the locked directory another name."""
-        with report_unwritable(self.path):
-            self._remove_run()
-            self.path.rename(cluster_directory(name))
+        """Give the stored cluster in the locked directory an unused name; raises UsageError."""
+        target = ClusterDirectory(name)
+        target._take_lock(LOCK_EX, f"a cluster called {name!r} has just started")
+        try:
+            with report_unwritable(self.path):
+                self._remove_run()
+                self.path.rename(target.path)
+        finally:
+            with contextlib.suppress(OSError):
+                target._lock_path.unlink()
+            for descriptor in target.descriptors():
+                os.close(descriptor)
 
     def _remove_run(self) -> None:
         """Remove the sockets that killed processes left."""
@@ -416,7 +424,8 @@ class ClusterDirectory:
         """
         from podwire.emulator.cluster.state import loopback_ranges
 
-        loopback_range, self._claim = loopback_ranges.claim_free_range(self.name, last)
+        reserved = loopback_ranges.reserved_ranges(self.name)
+        loopback_range, self._claim = loopback_ranges.claim_free_range(self.name, last, reserved)
         return loopback_range
 
     def claim_shared_range(self, loopback_range: int) -> None:

@@ -7,7 +7,9 @@ are started separately share their cluster's claim.
 
 from __future__ import annotations
 
+import contextlib
 import errno
+import json
 import os
 import socket
 import time
@@ -23,9 +25,11 @@ from podwire.emulator.cluster.spec.plan import (
     loopback_is_routable,
     preferred_range,
 )
-from podwire.emulator.cluster.state.contents import CLAIMED, CLAIMING
+from podwire.emulator.cluster.state.contents import CLAIMED, CLAIMING, RECORD, ROSTER
+from podwire.emulator.cluster.state.home import home
 
 if TYPE_CHECKING:
+    from collections.abc import Container
     from pathlib import Path
 
 # How long the processes of a cluster that was killed may take to end on a busy machine.
@@ -33,18 +37,31 @@ ENDING_S: Final = 5.0
 PAUSE_S: Final = 0.02
 
 
-def claim_free_range(name: str, last: int | None = None) -> tuple[int, socket.socket]:
+def reserved_ranges(name: str) -> set[int]:
+    """Return the ranges of the other stored clusters that span machines, and so cannot move."""
+    found = set()
+    for roster in home().glob(f"*/{ROSTER}"):
+        if roster.parent.name != name:
+            with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
+                found.add(int(json.loads(roster.with_name(RECORD).read_bytes())["block"]))
+    return found
+
+
+def claim_free_range(
+    name: str, last: int | None = None, reserved: Container[int] = ()
+) -> tuple[int, socket.socket]:
     """Claim a loopback range for a whole cluster; raises UsageError if none is free.
 
     The loopback range that is tried first is the cluster's last one or follows from its name, so
-    that a cluster usually has the same addresses at every start.
+    that a cluster usually has the same addresses at every start.  Of the others, those in
+    ``reserved`` are tried last.
     """
     if last is not None and (claim := _claim_again(last)) is not None:
         return last, claim
     count = LAST_RANGE - FIRST_RANGE + 1
     first = (last or preferred_range(name)) - FIRST_RANGE
-    for step in range(count):
-        loopback_range = FIRST_RANGE + (first + step) % count
+    candidates = (FIRST_RANGE + (first + step) % count for step in range(count))
+    for loopback_range in sorted(candidates, key=lambda each: each in reserved):
         claim = _bind(loopback_range, shared=False)
         if claim is not None:
             return loopback_range, claim

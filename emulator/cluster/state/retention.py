@@ -146,21 +146,32 @@ class End(Enum):
     FAILURE = "a failure"
 
 
+class Disposal(Enum):
+    """What happens to the files of a cluster that has stopped."""
+
+    KEEP = "keep"
+    # Keep them under another name, so that the next ``podwire up`` starts empty.
+    RENAME = "rename"
+    REMOVE = "remove"
+
+
 class RetentionPolicy(NamedTuple):
     """Decides whether the files of a cluster stay after its end."""
 
-    # It runs in a terminal, where Ctrl-C removes it.
+    # It runs in a terminal, where Ctrl-C frees its name.
     in_foreground: bool
     # It had objects when it started.
     is_resumed: bool = False
     # It starts empty each time and stops with a process, as that of a demo or of tests.
     is_disposable: bool = False
 
-    def keeps(self, end: End, *, was_up: bool) -> bool:
-        """True if the next start continues the cluster."""
+    def disposal(self, end: End, *, was_up: bool) -> Disposal:
+        """Return what happens to the files after ``end``."""
         if end is End.DOWN or (end in (End.LIFETIME, End.SIGNAL) and self.is_disposable):
-            return False
+            return Disposal.REMOVE
         # A new cluster that did not come up was never used.
         if not was_up:
-            return self.is_resumed
-        return not (end is End.SIGNAL and self.in_foreground)
+            return Disposal.KEEP if self.is_resumed else Disposal.REMOVE
+        if end is End.SIGNAL and self.in_foreground:
+            return Disposal.RENAME if self.is_resumed else Disposal.REMOVE
+        return Disposal.KEEP

@@ -170,9 +170,7 @@ def open_directory(
         notice = (
             f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
             "empty.\n"
-            f"The stored one was renamed to {aside!r}, in {home() / aside}:\n"
-            f"  podwire start --name {aside}   resumes it\n"
-            f"  podwire down --name {aside}    removes it"
+            f"The stored one was renamed to {_new_place(aside)}"
         )
     directory.make(wanted.components())
     return start, (notice + warning).lstrip()
@@ -200,6 +198,63 @@ def move_aside(directory: ClusterDirectory) -> str:
     aside = name_aside(directory.name, taken)
     directory.move_to(aside)
     return aside
+
+
+def _new_place(name: str) -> str:
+    """Describe where a renamed cluster is, with the commands for it."""
+    return (
+        f"{name!r}, in {home() / name}:\n"
+        f"  podwire start --name {name}   resumes it\n"
+        f"  podwire down --name {name}    removes it"
+    )
+
+
+def release_renamed(directory: ClusterDirectory) -> str:
+    """Keep a cluster that has stopped under another name, and unlock it; returns a notice.
+
+    If it cannot be renamed, it keeps its name.
+    """
+    from podwire.emulator.cluster.spec.plan import preferred_range
+
+    record = read_record(directory.path)
+    if is_member(directory.path) and not _names(directory.path / "nodes"):
+        directory.remove()  # a machine without nodes has left the cluster
+        return ""
+    try:
+        name = move_aside(directory)
+    except UsageError as error:
+        directory.leave()
+        return f"It could not be renamed ({error}), and stays: {how_to_go_on(directory.path)}"
+    directory.remove()  # only the lock file is left
+    notice = f"It was resumed, so it is kept as {_new_place(name)}"
+    if record is None:
+        return notice
+    if _is_independent(record.request):
+        # The next cluster with the old name gets the old addresses, and both can run.
+        with contextlib.suppress(OSError):
+            write_record(home() / name, record._replace(loopback_range=preferred_range(name)))
+    return "\n".join((notice, *_remarks_on_renaming(record.request, directory.name)))
+
+
+def _is_independent(request: Request) -> bool:
+    """Return whether the directory has the whole cluster."""
+    return not (request.etcd_endpoints or request.listen or request.first)
+
+
+def _remarks_on_renaming(request: Request, old_name: str) -> list[str]:
+    """Explain what a renamed cluster has outside its directory."""
+    remarks = []
+    if request.etcd_endpoints and request.first is None:
+        remarks.append(
+            "Its objects stay in the external etcd: a new cluster with that etcd gets them too, "
+            "and only one of the two can run."
+        )
+    if request.listen and request.first is None:
+        remarks.append(
+            f"It needs {request.listen} to resume. Its other machines keep the old name: resume "
+            f"each with 'podwire start --name {old_name}'."
+        )
+    return remarks
 
 
 def with_changed_nodes(directory: Path, request: Request) -> Request:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -24,6 +25,18 @@ pytestmark = pytest.mark.e2e
 WELCOME = "Welcome to nginx"
 RESUMES = "resumes with all its objects"
 MOVED = "another cluster uses this cluster's previous loopback range"
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+VOLUME_USER = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "writer"},
+    "spec": {
+        "containers": [
+            {"name": "c", "image": "nginx", "volumeMounts": [{"name": "v", "mountPath": "/data"}]}
+        ],
+        "volumes": [{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": CLAIM}}}],
+    },
+}
 
 
 class Stored:
@@ -209,6 +222,35 @@ def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None
     # It is unaffected by taking down the cluster that now has its name.
     (podwire.home / old).rename(podwire.home / podwire.name)
     stored.resume("start")
+    stored.works_as_before()
+
+
+def test_ctrl_c_keeps_a_resumed_cluster_under_another_name(stored: Stored) -> None:
+    podwire, old = stored.podwire, Podwire(stored.podwire.home, f"{stored.podwire.name}-old")
+    podwire.kubectl("apply", "-f", "-", stdin=json.dumps(VOLUME_USER))
+    podwire.kubectl("wait", "--for=condition=Ready", "pod/writer", "--timeout=60s")
+    podwire.kubectl("exec", "writer", "--", "sh", "-c", "echo kept > /data/file")
+    podwire.podwire("stop")
+    options = ("--name", podwire.name, "--network", stored.network, "--nodes", "2", "--no-dns")
+    command = [sys.executable, "-m", "podwire", "up", *options]
+    with subprocess.Popen(command, env=podwire.env, stdout=subprocess.PIPE, text=True) as up:
+        assert up.stdout is not None
+        assert "keep it under another name" in next(line for line in up.stdout if "Ctrl-C" in line)
+        up.send_signal(signal.SIGINT)
+        assert f"podwire start --name {old.name} " in up.stdout.read()
+        assert up.wait(60) == 0
+    assert RESUMES not in podwire.podwire("up", *stored.up).out
+    assert podwire.get("deployments")["items"] == []
+    old.podwire("start")
+    old.env["KUBECONFIG"] = old.podwire("kubeconfig").out.strip()
+    read = ("exec", "writer", "--", "cat", "/data/file")
+    wait_for("the volume's file", lambda: old.kubectl(*read, check=False).out == "kept\n")
+    old.kubectl("delete", "pod/writer", "--now")
+    old.podwire("stop")
+    podwire.podwire("down")
+    (podwire.home / old.name).rename(podwire.home / podwire.name)
+    stored.resume("start")
+    stored.on_host, stored.has_moved = stored.host_addresses(), False
     stored.works_as_before()
 
 

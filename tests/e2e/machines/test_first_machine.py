@@ -154,3 +154,39 @@ def test_only_the_first_machine_reaches_an_external_etcd() -> None:
                 assert not [path for path in files if PASSWORD.encode() in path.read_bytes()]
             finally:
                 a.kill()
+
+
+def resume_and_interrupt(host: Host, *words: str) -> None:
+    """Stop a machine, resume it in the foreground with a subcommand, and press Ctrl-C."""
+    host.podwire("stop")
+    with host.spawn([sys.executable, "-m", "podwire", *words], stdout=subprocess.PIPE) as process:
+        assert "another name" in next(line for line in process.stdout if "Ctrl-C" in line)
+        host.run(["sh", "-c", f"kill -INT {host.status()['supervisor']['pid']}"])
+        assert "podwire start --name podwire-old " in process.stdout.read()
+
+
+def test_ctrl_c_keeps_the_parts_of_a_resumed_cluster() -> None:
+    with Hosts() as hosts:
+        a, b = map(hosts.add, "ab")
+        a.env["PODWIRE_TOKEN"] = TOKEN
+        up(a, "--nodes", "1")
+        assert join(b, a, "--nodes", "1").code == 0
+        resume_and_interrupt(a, "up", "--listen", a.ip, "--nodes", "1", "--no-dns")
+        wait_for("b to stop", lambda: "resumes it" in b.podwire("status", check=False).err)
+        a.podwire("up", "--detach", "--listen", f"{a.ip}:7444", "--nodes", "0")
+        a.podwire("start", "--name", "podwire-old")
+        b.podwire("start")
+        wait_for("b's node to reach a's", lambda: reaches(b, "node-1", "node-0"))
+
+
+@pytest.mark.thorough(repeats="test_ctrl_c_keeps_the_parts_of_a_resumed_cluster")
+def test_ctrl_c_keeps_the_part_of_a_resumed_member() -> None:
+    with Hosts() as hosts:
+        a, b = map(hosts.add, "ab")
+        a.env["PODWIRE_TOKEN"] = TOKEN
+        up(a, "--nodes", "0")
+        assert join(b, a, "--nodes", "1").code == 0
+        resume_and_interrupt(b, "machines", "join", a.ip)
+        b.podwire("start", "--name", "podwire-old")
+        b.env["KUBECONFIG"] = b.podwire("kubeconfig", "--name", "podwire-old").out.strip()
+        assert nodes_of(b, "b") == ["node-0"]

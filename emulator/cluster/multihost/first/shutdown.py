@@ -1,4 +1,4 @@
-"""Ends the other machines when the first one deletes the cluster."""
+"""Ends the other machines when the first one deletes or renames the cluster."""
 
 from __future__ import annotations
 
@@ -17,16 +17,17 @@ if TYPE_CHECKING:
 END_TIMEOUT_S: Final = 10.0
 
 
-async def end_members(plan: ClusterPlan) -> None:
-    """Take down each member that can be reached, and wait until its processes have exited."""
+async def end_members(plan: ClusterPlan, *, keep: bool) -> None:
+    """Stop each member that can be reached, and wait for it; with ``keep``, its files stay."""
     assert plan.roster is not None
-    await asyncio.gather(*(_end(plan, member.name) for member in plan.roster.members[1:]))
+    members = plan.roster.members[1:]
+    await asyncio.gather(*(_end(plan, member.name, keep=keep) for member in members))
 
 
-async def _end(plan: ClusterPlan, machine: str) -> None:
+async def _end(plan: ClusterPlan, machine: str, *, keep: bool) -> None:
     socket = supervisor_socket(plan, machine)
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(END_TIMEOUT_S), SupervisorClient(socket) as member:
-            await member.down()
+            await (member.stop() if keep else member.down())
             async for _ in member.roster():
                 """The stream ends with the machine's interconnect, which stops after its nodes."""

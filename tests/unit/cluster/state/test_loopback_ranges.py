@@ -108,3 +108,19 @@ def test_only_an_unknown_underlay_causes_a_warning(
 ) -> None:
     monkeypatch.setenv("PODWIRE_UNDERLAY", value)
     assert [repr(value) in text for text in plan.underlay_warnings()] == [True] * count
+
+
+def test_a_new_cluster_avoids_the_range_of_a_stored_one_that_spans_machines(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
+    usual, claim = claim_free_range(NAME)
+    claim.close()
+    for name, record in (("spanning", f'{{"block": {usual}}}'), ("damaged", "[]")):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "roster.json").touch()
+        (tmp_path / name / "cluster.json").write_text(record)
+    assert not loopback_ranges.reserved_ranges("spanning")
+    found, claim = claim_free_range(NAME, reserved=loopback_ranges.reserved_ranges(NAME))
+    claim.close()
+    assert found != usual

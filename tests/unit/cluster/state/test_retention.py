@@ -10,6 +10,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.names import check_cluster_name
+from podwire.emulator.cluster.spec.plan import preferred_range
 from podwire.emulator.cluster.spec.request import (
     FORMAT,
     REAL_FORMAT,
@@ -20,6 +21,7 @@ from podwire.emulator.cluster.spec.request import (
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.retention import (
     MAX_NAME,
+    Disposal,
     End,
     RetentionPolicy,
     Start,
@@ -27,7 +29,13 @@ from podwire.emulator.cluster.state.retention import (
     choose_start,
     name_aside,
 )
-from podwire.emulator.cluster.state.stored import open_directory, save_to_disk, write_record
+from podwire.emulator.cluster.state.stored import (
+    open_directory,
+    read_record,
+    release_renamed,
+    save_to_disk,
+    write_record,
+)
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:
@@ -104,15 +112,27 @@ def test_a_stored_cluster_gets_an_unused_name() -> None:
 @pytest.mark.parametrize("end", End)
 @pytest.mark.parametrize("in_foreground", [True, False])
 def test_only_down_or_a_foreground_signal_removes_a_cluster(end: End, in_foreground: bool) -> None:
-    keeps = RetentionPolicy(in_foreground=in_foreground).keeps(end, was_up=True)
-    assert keeps == (end is not End.DOWN and not (in_foreground and end is End.SIGNAL))
+    disposal = RetentionPolicy(in_foreground=in_foreground).disposal(end, was_up=True)
+    removes = end is End.DOWN or (in_foreground and end is End.SIGNAL)
+    assert disposal is (Disposal.REMOVE if removes else Disposal.KEEP)
+
+
+@pytest.mark.parametrize("end", End)
+def test_only_down_removes_a_resumed_cluster(end: End) -> None:
+    detached = {End.DOWN: Disposal.REMOVE}
+    for in_foreground, want in (
+        (False, detached),
+        (True, detached | {End.SIGNAL: Disposal.RENAME}),
+    ):
+        policy = RetentionPolicy(in_foreground, is_resumed=True)
+        assert policy.disposal(end, was_up=True) is want.get(end, Disposal.KEEP)
 
 
 @pytest.mark.parametrize("end", [end for end in End if end is not End.DOWN])
 @pytest.mark.parametrize("is_resumed", [True, False])
 def test_a_start_that_failed_leaves_what_it_found(end: End, is_resumed: bool) -> None:
     keeping = RetentionPolicy(in_foreground=True, is_resumed=is_resumed)
-    assert keeping.keeps(end, was_up=False) == is_resumed
+    assert keeping.disposal(end, was_up=False) is (Disposal.KEEP if is_resumed else Disposal.REMOVE)
 
 
 @pytest.mark.parametrize(
@@ -149,6 +169,49 @@ def test_files_of_credentials_are_found_from_everywhere(
     monkeypatch.chdir(tmp_path)
     access = with_absolute_files(EtcdAccess(cacert="ca.pem", cert="/c", key="../k"))
     assert access == EtcdAccess(cacert=f"{tmp_path}/ca.pem", cert="/c", key=f"{tmp_path.parent}/k")
+
+
+@pytest.fixture
+def stopped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirectory:
+    """The locked directory of a cluster that has just stopped."""
+    monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
+    directory = ClusterDirectory("c")
+    directory.acquire(PLAIN.components())
+    write_record(directory.path, Record(Request(), 99))
+    return directory
+
+
+def test_a_renamed_cluster_overwrites_no_other(stopped: ClusterDirectory, tmp_path: Path) -> None:
+    (tmp_path / "c-old").mkdir()
+    starting = ClusterDirectory("c-old2")
+    starting.lock()
+    assert "podwire start --name c-old3 " in release_renamed(stopped)
+    starting.remove()
+    assert sorted(os.listdir(tmp_path)) == ["c-old", "c-old3"]
+    assert read_record(tmp_path / "c-old3").loopback_range == preferred_range("c-old3")
+
+
+def test_a_cluster_that_cannot_be_renamed_stays(stopped: ClusterDirectory, tmp_path: Path) -> None:
+    for number in ("", *range(2, 1000)):
+        (tmp_path / f"c-old{number}").touch()
+    assert "'podwire start --name c' resumes it" in release_renamed(stopped)
+    assert read_record(stopped.path).loopback_range == 99
+    assert not stopped.is_running()
+
+
+@pytest.mark.parametrize(
+    ("request_", "remark"),
+    [
+        (Request(etcd_endpoints=("http://a:1",)), "Its objects stay in the external etcd"),
+        (Request(listen="a:1", machine="a"), "It needs a:1 to resume"),
+    ],
+)
+def test_a_renamed_cluster_with_parts_elsewhere_keeps_its_range(
+    stopped: ClusterDirectory, tmp_path: Path, request_: Request, remark: str
+) -> None:
+    write_record(stopped.path, Record(request_, 99))
+    assert remark in release_renamed(stopped)
+    assert read_record(tmp_path / "c-old").loopback_range == 99
 
 
 def test_another_cluster_moves_the_stored_one_aside(
