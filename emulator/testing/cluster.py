@@ -141,6 +141,9 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
         cannot be removed causes a ``RuntimeWarning``.  ``add_node`` and ``remove_node`` are not
         undone.
 
+        During the block, a ``KUBECONFIG`` that has this cluster leads to a proxy, so that the
+        test's own kubectl or Helm is not taken for yours.
+
         Entering the block raises ``UsageError`` if the cluster is not running, or in virtual time.
         """
         from podwire.emulator.testing.attached.backend import Attached

@@ -31,6 +31,10 @@ ADDRESSES: Final = "addresses"
 ATTACHED: Final = "attached"
 # How the name of each test's directory in there begins.
 ATTACHED_RUN: Final = "run-"
+# The same for the directory of a test process's children; the rest of the name is a token.
+ATTACHED_CHILDREN: Final = "children-"
+# Has the tokens of the attached processes among a process's ancestors, the nearest first.
+ATTACHED_VARIABLE: Final = "PODWIRE_ATTACHED"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"
 # The machines of a cluster with ``--listen``, and their nodes.
@@ -108,6 +112,11 @@ def _has_files(path: Path) -> bool:
 def has_attached_runs(directory: Path) -> bool:
     """Return whether a test is attached to the cluster, or has left something in it."""
     return any((directory / ATTACHED).glob(f"{ATTACHED_RUN}*"))
+
+
+def children_kubeconfig(attached: Path, token: str) -> Path:
+    """Return the file that overrides the cluster's kubeconfig for a test's child processes."""
+    return attached / f"{ATTACHED_CHILDREN}{token}" / "cluster.kubeconfig"
 
 
 def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:

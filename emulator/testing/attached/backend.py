@@ -33,10 +33,12 @@ from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.topology import Topology
+from podwire.emulator.testing.attached.children import exclude_children, include_children
 from podwire.emulator.testing.attached.cleanup import Outcome, clean_up
 from podwire.emulator.testing.attached.entries import KernelSetting
 from podwire.emulator.testing.attached.faults import RecordingInjector
 from podwire.emulator.testing.attached.ledger import Ledger, exclusive_turn
+from podwire.emulator.testing.attached.proxy import Proxy
 from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.recorder import Recorder, RecordingClient
 from podwire.emulator.testing.backends.machines import not_running
@@ -49,7 +51,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
-    from podwire.emulator.testing.attached.proxy import Proxy
     from podwire.emulator.testing.observed import Completed
 
 # Running clusters in an error, and problems in a warning.
@@ -112,7 +113,13 @@ class Attached(RealTime):
             self._report(await clean_up(self._name, self._config, self._ledgers))
             status = await fetch_status(self._name)
             self.has_dns = await self._finds_dns(status)
-            self._own, self._initial = Ledger.begin(self._ledgers), status
+            ledger, own = Ledger.begin(self._ledgers), Path(status["kubeconfig"])
+            try:
+                outside_pods().run(include_children, self._name, self._config, own, ledger)
+            except BaseException:
+                ledger.end()
+                raise
+            self._own, self._initial = ledger, status
         self.run_id = self._own.run
         self._detached: Future[None] = Future()
         self._detached.set_running_or_notify_cancel()  # a reader of events cannot cancel it
@@ -147,6 +154,7 @@ class Attached(RealTime):
         if proxy is not None:
             proxy.close()
         if ledger is not None:
+            outside_pods().run(exclude_children, ledger)
             self._detached.set_result(None)
             self._report(run_blocking(self._clean_up(ledger)))
 
@@ -209,9 +217,8 @@ class Attached(RealTime):
 
     def _running_proxy(self) -> Proxy:
         if self._proxy is None:
-            from podwire.emulator.testing.attached.proxy import Proxy
-
-            self._proxy = outside_pods().run(Proxy, self._name, self._config, self._ledger)
+            path, recorder = self._ledger.path, functools.partial(Recorder, self._ledger)
+            self._proxy = outside_pods().run(Proxy, self._name, self._config, path, recorder)
         return self._proxy
 
     @property

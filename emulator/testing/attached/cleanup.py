@@ -26,7 +26,7 @@ from podwire.emulator.testing.attached.entries import (
     undo_order,
 )
 from podwire.emulator.testing.attached.faults import faults_left_by, heal_left
-from podwire.emulator.testing.attached.keeping import doubts_about, reasons_to_keep
+from podwire.emulator.testing.attached.keeping import doubts_about, reasons_to_keep, uses_claim
 from podwire.emulator.testing.attached.ledger import Ledger
 from podwire.emulator.testing.attached.survey import candidates_of, possible_dependents
 from podwire.emulator.testing.commands import run_on_node
@@ -158,6 +158,8 @@ class _Step:
             is_late = any(each.is_late for each in candidates)
             others = await possible_dependents(self._client, is_late=is_late)
             others = [obj for obj in others if uid_of(obj) not in of_runs]
+            of_tests = {uid for item in items for uid in item.ledger.created_by_children}
+            others = [obj for obj in others if uid_of(obj) not in of_tests or uses_claim(obj)]
             self._kept = reasons_to_keep(candidates, others)
             self._doubts = doubts_about(candidates, others)
         # A StatefulSet's claims have no entries that would report them.

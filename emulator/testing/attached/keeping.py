@@ -128,6 +128,11 @@ def _selects(service: Object, obj: Object) -> bool:
     return isinstance(labels, dict) and service_selects(dig(service, "spec", "selector"), labels)
 
 
+def uses_claim(obj: Object) -> bool:
+    """Return whether an object refers to a claim, which cannot be deleted while it is in use."""
+    return any(kind == CLAIM for kind, _, _ in _references(obj, namespace_of(obj)))
+
+
 def owners_of(obj: Object) -> set[str]:
     """Return the UIDs of an object's owners."""
     return {each["uid"] for each in obj["metadata"].get("ownerReferences") or ()}

@@ -41,6 +41,8 @@ class Ledger:
         self.path = path
         self.run = path.name.removeprefix(ATTACHED_RUN)
         self.entries: dict[str, Entry] = {}
+        # The UIDs of what the test's child processes have created; only the live run knows them.
+        self.created_by_children: set[str] = set()
         self._lock: int | None = None
 
     @classmethod
@@ -94,6 +96,11 @@ class Ledger:
         """Remove an entry, if it exists."""
         if self.entries.pop(key, None) is not None:
             outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
+
+    def note_created_by_child(self, uid: str) -> None:
+        """Record that an object, which stays, is no reason to keep the run's objects."""
+        if len(self.created_by_children) < MAX_ENTRIES:
+            self.created_by_children.add(uid)
 
     def note_detached(self) -> None:
         """Record that the run was not killed."""

@@ -1,4 +1,4 @@
-"""The server of an attached cluster's ``kubeconfig``: a proxy that records the clients' writes.
+"""The server of an attached test's kubeconfigs: a proxy that records the clients' writes.
 
 The API server cannot distinguish a test's kubectl from the user's.  The proxy has a separate
 thread, so that it works while a client blocks the test's event loop.  A connection carries one
@@ -27,16 +27,17 @@ from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.attached.recorder import Recorder, failure
+from podwire.emulator.testing.attached.recorder import failure
 from podwire.emulator.testing.attached.requests import with_field_manager, write_of
 from podwire.emulator.testing.serving.network.guard import ENTRANCES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
+    from pathlib import Path
 
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.rest import RawResponse
-    from podwire.emulator.testing.attached.ledger import Ledger
+    from podwire.emulator.testing.attached.recorder import ChildRecorder, Recorder
 
 HOST: Final = "127.0.0.1"
 # More than the API server accepts.
@@ -64,18 +65,24 @@ class _Request(NamedTuple):
 
 
 class Proxy:
-    """Listens on a free loopback port until it is closed."""
+    """Listens on a free loopback port until it is closed; its files are in ``directory``."""
 
-    def __init__(self, cluster: str, config: KubeConfig, ledger: Ledger) -> None:
-        self._cluster, self._config, self._ledger = cluster, config, ledger
+    def __init__(
+        self,
+        cluster: str,
+        config: KubeConfig,
+        directory: Path,
+        create_recorder: Callable[[RestClient], Recorder | ChildRecorder],
+    ) -> None:
+        self._cluster, self._config, self._create_recorder = cluster, config, create_recorder
         self._token = os.urandom(16).hex()
-        self._authority = Authority(ledger.path, datetime.datetime.now(datetime.UTC))
+        self._authority = Authority(directory, datetime.datetime.now(datetime.UTC))
         pair = self._authority.issue("proxy", "podwire-attached", names=[HOST])
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.load_cert_chain(pair.cert, pair.key)
         listener = socket.create_server((HOST, 0))
         self.port: int = listener.getsockname()[1]
-        self.kubeconfig = ledger.path / "kubeconfig"
+        self.kubeconfig = directory / "kubeconfig"
         replace_file(self.kubeconfig, self.kubeconfig_text(self.port).encode())
         ENTRANCES.append((HOST, self.port))
         self._connections: set[asyncio.Task[None]] = set()
@@ -101,7 +108,7 @@ class Proxy:
 
     async def _serve(self, listener: socket.socket) -> None:
         async with RestClient(self._config) as client:
-            self._recorder = Recorder(self._ledger, client)
+            self._recorder = self._create_recorder(client)
             server = await asyncio.start_server(self._accept, sock=listener, ssl=self._tls)
             await asyncio.wrap_future(self._closed)
             server.close()

@@ -21,7 +21,7 @@ from podwire.emulator.testing.attached.writers import is_written_by_hand
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
@@ -98,10 +98,10 @@ class Recorder:
             return await self._edit(write, known, existing[0], send)
         response = await send({})
         if response.status == 200:
-            await self._note_own_write(write, existing[0], response)
+            await self.note_own_write(write, existing[0], response)
         return self._confirmed(write.collection, response)
 
-    async def _note_own_write(self, write: Write, before: Object, response: RawResponse) -> None:
+    async def note_own_write(self, write: Write, before: Object, response: RawResponse) -> None:
         """Keep the cleanup from taking a write to the run's object for somebody else's."""
         versions = [json.loads(response.body)] if metadata_in(response.body) else []
         if write.verb == "scale":  # the response is not the object
@@ -180,6 +180,29 @@ class Recorder:
                 # The cleanup still has to remove the pods of a workload.
                 if uid_of(obj) not in map(uid_of, left) and not dig(obj, "spec", "template"):
                     self._ledger.erase(uid_of(obj))
+        return response
+
+
+class ChildRecorder:
+    """Notes which writes come from a test's child processes; they are not undone."""
+
+    def __init__(self, ledgers: Sequence[Ledger], reader: RestClient) -> None:
+        """``ledgers`` changes as the process's runs begin and end."""
+        self._ledgers = ledgers
+        self._reader = reader
+
+    async def record(
+        self, write: Write, query: Mapping[str, str], body: bytes | None, send: Send
+    ) -> RawResponse:
+        """Send a write and return its response."""
+        is_edit = write.verb in ("update", "scale")
+        before = await read(self._reader, write.collection, write.name) if is_edit else []
+        response = await send({})
+        for ledger in [*self._ledgers]:
+            if response.status == 200 and before:
+                await Recorder(ledger, self._reader).note_own_write(write, before[0], response)
+            elif response.status == 201 and "uid" in (metadata := metadata_in(response.body)):
+                ledger.note_created_by_child(metadata["uid"])
         return response
 
 

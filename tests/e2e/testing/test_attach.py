@@ -7,7 +7,9 @@ import contextlib
 import json
 import linecache
 import os
+import shutil
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -266,6 +268,92 @@ async def test_objects_of_all_clients_are_removed_but_not_the_users_new_ones(use
         user.kubectl("delete", "configmap", "replaced")
         user.kubectl("create", "configmap", "replaced")
     user.kubectl("delete", "configmap", "replaced")
+
+
+def deployment(name: str) -> dict[str, Any]:
+    labels = {"app": name}
+    pod = {
+        "metadata": {"labels": labels},
+        "spec": {"containers": [{"name": "c", "image": "nginx"}]},
+    }
+    spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": pod}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
+
+
+def run_as_child(*argv: str) -> None:
+    """Run a command with the environment of the test, instead of the user's."""
+    if argv[0] == "kubectl":
+        # Otherwise, it would connect to its default address.
+        assert any(map(os.path.isfile, os.environ["KUBECONFIG"].split(os.pathsep)))
+    subprocess.run(argv, check=True, timeout=60)
+
+
+@pytest.mark.parametrize("selection", ["own", "list", "default", "podwire"])
+def test_the_tests_plain_kubectl_keeps_no_object(
+    user: User, selection: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own, kubectl = user.env["KUBECONFIG"], ["kubectl"]
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+    if selection == "default":
+        (tmp_path / ".kube").mkdir()
+        shutil.copy(own, tmp_path / ".kube/config")
+    elif selection == "podwire":
+        monkeypatch.setenv("PODWIRE_CLUSTER", user.name)
+        kubectl = [sys.executable, "-m", "podwire", "kubectl"]
+    else:
+        monkeypatch.setenv("KUBECONFIG", own if selection == "own" else f"{tmp_path}/none:{own}")
+    before = dict(os.environ)
+    with SyncCluster.attach(user.name) as cluster:
+        assert ("KUBECONFIG" in os.environ) == (selection != "podwire")
+        cluster.apply(deployment("scaled"))
+        run_as_child(*kubectl, "scale", "deployment/scaled", "--replicas=1")
+    assert os.environ == before
+    assert "deployments/scaled" not in user.objects()
+
+
+def test_plain_kubectl_is_not_restricted_and_other_terminals_stay_protected(
+    user: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KUBECONFIG", user.env["KUBECONFIG"])
+    user.kubectl("create", "configmap", "older")
+    cluster = SyncCluster.attach(user.name)
+    with pytest.warns(RuntimeWarning, match="adopted.* somebody else") as warned, cluster:  # noqa: PT031
+        cluster.apply([deployment("exposed"), config_map("adopted", a="1")])
+        run_as_child("kubectl", "expose", "deployment/exposed", "--port=80")
+        run_as_child("kubectl", "delete", "configmap/older")
+        user.kubectl("label", "configmap/adopted", "by=user")
+    assert len(warned) == 1
+    user.kubectl("delete", "configmap/adopted", "service/exposed")
+
+
+def test_overlapping_runs_share_the_environment(
+    user: User, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own = user.env["KUBECONFIG"]
+    monkeypatch.setenv("KUBECONFIG", own)
+    with contextlib.ExitStack() as first:
+        first.enter_context(SyncCluster.attach(user.name)).apply(config_map("first", a="1"))
+        with SyncCluster.attach(user.name) as second:
+            second.apply(config_map("second", a="1"))
+            run_as_child("kubectl", "label", "configmap/first", "by=test")
+            first.close()
+            run_as_child("kubectl", "label", "configmap/second", "by=test")
+            remembered = os.environ["KUBECONFIG"]
+    assert os.environ["KUBECONFIG"] == own
+    assert os.path.samefile(remembered, own)
+    # As a fixture does that has saved the variable during a run.
+    os.environ["KUBECONFIG"] = remembered
+    with SyncCluster.attach(user.name):
+        run_as_child("kubectl", "get", "pod/web")
+    assert os.environ["KUBECONFIG"] == own
+    unused = user.home / user.name / "attached/children-unused"
+    unused.mkdir()
+    os.utime(unused, (0, 0))
+    with SyncCluster.attach(user.name):
+        assert not unused.exists()
+        os.environ["KUBECONFIG"] = "the test's"
+    assert os.environ["KUBECONFIG"] == "the test's"
 
 
 async def test_the_kubeconfig_grants_nothing_without_its_token(user: User) -> None:
