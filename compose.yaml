@@ -48,10 +48,23 @@ x-role: &role
     retries: 3
     start_period: 60s
 
-# Starts a service's command.  An image of an earlier release has neither the copies nor the module.
+# Starts a service's command.  After "git pull", the image may still be that of an earlier release.
 x-start: &start |
+  # Omit the options whose variables are unset: such an image may misread them, or not know them.
+  case "$$1 $$2" in "podwire controlplane" | "podwire node")
+    for word do
+      shift
+      case $$word in --*=?*) ;; --*=) continue ;; esac
+      set -- "$$@" "$$word"
+    done
+  esac
   [ ! -d /opt/podwire/copies ] || exec python3 -P -m podwire.compose_entrypoint "$$@"
+  # Before 0.6.0, an image has neither the copies, nor that module, nor this setting of pytest.
   echo "podwire: warning: the image is older than compose.yaml; to update it, pass --build" >&2
+  for word do
+    shift
+    [ "$$word" = --override-ini=podwire_replay_dir=/reports ] || set -- "$$@" "$$word"
+  done
   exec "$$@"
 
 # For the components that read the cluster file, and a network's file in ./examples.
@@ -218,7 +231,7 @@ services:
     entrypoint: [
       sh, -c, *start, sh,
       python3, -m, pytest, --podwire-attach=podwire,
-      -o, cache_dir=/tmp/pytest-cache, -o, podwire_replay_dir=/reports,
+      -o, cache_dir=/tmp/pytest-cache, --override-ini=podwire_replay_dir=/reports,
       # pytest-asyncio would otherwise fail every suite that treats warnings as errors.
       -W, 'ignore:The configuration option "asyncio_default_fixture_loop_scope"',
     ]
