@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from tests.support.documented_commands import parse, read_section
-from tests.support.harness import Done
+from tests.support.harness import Done, wait_for
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 # The build context and the files that compose.yaml and the README use.
 DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "examples")
@@ -37,18 +37,29 @@ WELCOME: Final = "<title>Welcome to nginx!</title>"
 PREFIX: Final = f"podwire-test-{os.getpid()}"
 
 
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    wait_for(what, condition, within_s=TIMEOUT_S, every_s=1.0)
+
+
 def copy_tree(target: Path) -> None:
     """Copy what a clone has for Compose, because the README's commands write a kubeconfig."""
     for name in DIRECTORIES:
         ignored = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / name, target / name, symlinks=True, ignore=ignored)
-    for file in (*(ROOT / name for name in FILES), *AUTHORITIES.glob("*.crt")):
+    for name in FILES:
+        shutil.copy(ROOT / name, target)
+    copy_authorities(target)
+
+
+def copy_authorities(target: Path) -> None:
+    """Let the builds in a clone trust the host's CAs."""
+    for file in AUTHORITIES.glob("*.crt"):
         shutil.copy(file, target)
 
 
-def readme_commands() -> str:
+def readme_commands(clone: Path = ROOT) -> str:
     """Return the README's block of Compose commands."""
-    for step in parse((ROOT / "README.md").read_text()).steps:
+    for step in parse((clone / "README.md").read_text()).steps:
         if step.commands[0].startswith("docker compose up"):
             return "".join(f"{command}\n" for command in step.commands)
     pytest.fail("the README does not show how to start the containers")
@@ -89,7 +100,7 @@ class Project:
         """Run the README's commands; remove the containers, volumes and image afterwards."""
         try:
             with self.cleaned_up():
-                commands = readme_commands().replace("127.0.0.1", self.host)
+                commands = readme_commands(self.directory).replace("127.0.0.1", self.host)
                 self.transcript = self.run("bash", "-ec", commands, timeout_s=BUILD_TIMEOUT_S).out
                 (self.directory / "kubeconfig").rename(self.env["KUBECONFIG"])
                 yield self

@@ -21,13 +21,13 @@ from tests.compose.project import (
     Project,
     copy_tree,
     guide_commands,
+    wait_until,
 )
-from tests.support.harness import wait_for
 from tests.support.net import compiled_copy
 from tests.support.ui import Ui
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
 # The host part of each node's address.
 NODES: Final = {"kube-0": "68.222", "kube-1": "95.205"}
@@ -76,10 +76,6 @@ def healed(project: Project) -> Iterator[None]:
     """Keep the faults of a failed test from delaying the next ones."""
     yield
     project.podwire("heal")
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    wait_for(what, condition, within_s=TIMEOUT_S, every_s=1.0)
 
 
 def wait_for_connection(project: Project) -> None:
