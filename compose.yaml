@@ -51,7 +51,7 @@ x-role: &role
 # Starts a service's command.  After "git pull", the image may still be that of an earlier release.
 x-start: &start |
   # Omit the options whose variables are unset: such an image may misread them, or not know them.
-  case "$$1 $$2" in "podwire controlplane" | "podwire node")
+  case "$$1 $$2" in "podwire controlplane" | "podwire node" | "podwire ui")
     for word do
       shift
       case $$word in --*=?*) ;; --*=) continue ;; esac
@@ -152,6 +152,7 @@ services:
     environment: {<<: *project, PODWIRE_COMPOSE_SERVICE: ui}
     depends_on:
       controlplane: {condition: service_healthy}
+    entrypoint: [sh, -c, *start, sh, podwire]
     command:
       - ui
       - --address=${PODWIRE_SUBNET:-10.10}.64.102

@@ -46,13 +46,12 @@ def image(request: pytest.FixtureRequest, tmp_path: Path) -> Image:
     return Image(tmp_path, has_entrypoint=request.param)
 
 
-@pytest.mark.parametrize("service", ["controlplane", "kube-0"])
+@pytest.mark.parametrize("service", ["controlplane", "kube-0", "ui"])
 def test_a_component_gets_no_empty_option(image: Image, service: str) -> None:
     kept = ["a  b", "*", "", "--password=YQ==", "--network=calico"]
-    *own, server = image.arguments(service, "--new-option=")
-    assert server.startswith("--server=")
-    assert "--network=" not in own
-    assert image.arguments(service, *kept) == [*own, server, *kept]
+    own = image.arguments(service, "--new-option=")
+    assert [each for each in own if each.endswith("=")] == []
+    assert image.arguments(service, *kept) == [*own, *kept]
 
 
 def test_pytest_gets_its_empty_options_and_only_the_settings_of_its_image(image: Image) -> None:
