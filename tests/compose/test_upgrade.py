@@ -92,5 +92,7 @@ def test_calico_keeps_running_with_the_old_image_and_after_a_rebuild(
 
         project.run("docker", "compose", "up", "-d", "--build", timeout_s=BUILD_TIMEOUT_S)
         assert images(project).isdisjoint(released_images)
+        # It has lost its name, by which the project would remove it.
+        project.run("docker", "image", "rm", *released_images, check=False)
         check_calico_runs(project, created)
         project.compose("exec", "-T", "ui", "touch", "/reports/writable")
