@@ -29,6 +29,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="text",
         help="output format (default: text)",
     )
+    parser.add_argument(
+        "--strict-probes",
+        action="store_true",
+        help="report a new container's failing probe immediately, as a finding, instead of "
+        "allowing two minutes for its start",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -42,7 +48,9 @@ def run(args: argparse.Namespace) -> int:
 
 async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
     async with cluster.client(await cluster.status(), "podwire-diagnose") as api:
-        findings, evidence = await settled_findings(api, cluster.status, cluster.transport)
+        findings, evidence = await settled_findings(
+            api, cluster.status, cluster.transport, strict_probes=args.strict_probes
+        )
     if args.output == "json":
         print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:

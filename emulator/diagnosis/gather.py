@@ -116,12 +116,13 @@ async def gather(
     lean: bool = False,
     only_recent: bool = False,
     reviews_dns: bool = True,
+    strict_probes: bool = False,
 ) -> Evidence:
     """Read the cluster's state; components that do not respond are recorded as such.
 
     Machines whose states are ``known`` are not read again; see ``NodeClient`` for ``lean``.  With
     ``only_recent``, the older changes of a long journal are left out.  Without ``reviews_dns``, the
-    DNS pods do not check their responses.
+    DNS pods do not check their responses.  ``strict_probes`` is the field of the evidence.
     """
     machines, known = machines_of(status), known or {}
     timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
@@ -159,7 +160,9 @@ async def gather(
     evidence = with_journal(evidence, api_state.journal)
     evidence = await with_changed_settings(evidence, status, transport)
     reviews = await dns_reviews(evidence, status, transport) if reviews_dns else {}
-    return evidence.with_facts(dns_reviews=reviews, api_tls_failure=api_state.tls_failure)
+    return evidence.with_facts(
+        dns_reviews=reviews, api_tls_failure=api_state.tls_failure, strict_probes=strict_probes
+    )
 
 
 def with_journal(evidence: Evidence, journal: ObjectJournal) -> Evidence:

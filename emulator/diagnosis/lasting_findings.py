@@ -22,6 +22,7 @@ from podwire.emulator.diagnosis.core.history.flapping import with_flaps
 from podwire.emulator.diagnosis.core.history.losses import flows_of_clients
 from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, replacing, with_effect
 from podwire.emulator.diagnosis.core.model.obstacle import API_SERVER, ETCD
+from podwire.emulator.diagnosis.core.stuck_pods import stuck_pod_notes
 from podwire.emulator.diagnosis.core.views.objects import machine_of
 from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.failing_pods import FailingPods
@@ -57,23 +58,31 @@ async def settled_findings(
     api: RestClient,
     fetch_status: Callable[[], Awaitable[ClusterStatus]],
     transport: Connector = UNIX_SOCKETS,
+    *,
+    strict_probes: bool = False,
 ) -> tuple[list[Finding], Evidence]:
-    """Return the findings and notes, and their evidence; it looks twice if one may be transient."""
+    """Return the findings and notes, and their evidence; it looks twice if one may be transient.
+
+    The notes on stuck pods come last.  See ``Evidence`` for ``strict_probes``.
+    """
     status = await fetch_status()
-    evidence = await gather(api, status, transport, lean=True)
+    evidence = await gather(api, status, transport, lean=True, strict_probes=strict_probes)
     cleared: set[Flow] = set()
     first, earlier = await look(evidence, status, transport, cleared)
     problems = [finding for finding in first if not finding.is_note]
     may_be_transient = causes.lasting(problems, ()) != problems
     if not may_be_transient:
-        return first, evidence
+        return [*first, *stuck_pod_notes(first, evidence)], evidence
     await asyncio.sleep(SETTLE_S)
     status = await fetch_status()
     known = _uninvolved(evidence, problems)
-    evidence = await gather(api, status, transport, known=known, lean=True)
+    evidence = await gather(
+        api, status, transport, known=known, lean=True, strict_probes=strict_probes
+    )
     second, explanations = await look(evidence, status, transport, cleared)
     seen = [*first, *of_same_pods(explanations, earlier, problems)]
-    return causes.lasting(second, seen), evidence
+    lasting = causes.lasting(second, seen)
+    return [*lasting, *stuck_pod_notes(lasting, evidence)], evidence
 
 
 async def look(

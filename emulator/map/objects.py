@@ -59,6 +59,7 @@ class WatchedObjects:
         self.tls_failure: TlsFailure | None = None
         self.dns_logs: dict[str, str] = {}
         self.journal = NO_JOURNAL
+        self._journal_read_at = 0.0
         # Set after the first lists, or the first failure.
         self.has_result = asyncio.Event()
 
@@ -140,12 +141,17 @@ class WatchedObjects:
             informers[kind] = self._create_informer(kind, api_resource, namespace)
         return informers
 
+    def journal_age_s(self) -> float:
+        """Return the seconds since the control plane returned ``journal``."""
+        return asyncio.get_running_loop().time() - self._journal_read_at
+
     async def _check(self) -> None:
         """Read the journal.  That also reveals a server that hangs, whose watches are quiet."""
         self._check_sent_at = asyncio.get_running_loop().time()
         journal = await read_journal(self._api, only_recent=True, known=self.journal)
         if journal.version not in ("", self.journal.version):
             self.journal = journal
+            self._journal_read_at = asyncio.get_running_loop().time()
             self.on_change("")
         self._check_sent_at = None
         self.tls_failure = None

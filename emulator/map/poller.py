@@ -20,6 +20,7 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.emulator.diagnosis.core.flows import outcomes
+from podwire.emulator.diagnosis.core.stuck_pods import stuck_pod_notes
 from podwire.emulator.diagnosis.dns_replicas import dns_reviews
 from podwire.emulator.diagnosis.gather import evidence_of, why_api_is_down, why_down, with_journal
 from podwire.emulator.host.watched_process import is_suspended
@@ -258,6 +259,7 @@ class Poller:
             nic_loads=self._traffic.nic_loads(),
             last_known=kept,
             notes=() if self._is_large else tuple(self._outcomes.notes),
+            stuck_pods=tuple(stuck_pod_notes([*findings, *self._candidate_findings], evidence)),
             is_partly_checked=self._is_large,
         )
 
@@ -286,7 +288,9 @@ class Poller:
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
         )
         return with_journal(evidence, self._objects.journal).with_facts(
-            dns_reviews=self._dns_reviews, api_tls_failure=self._objects.tls_failure
+            journal_age_s=self._objects.journal_age_s(),
+            dns_reviews=self._dns_reviews,
+            api_tls_failure=self._objects.tls_failure,
         )
 
     def _state_of(self, component: ComponentStatus) -> NodeState | str | None:

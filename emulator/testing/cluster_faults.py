@@ -111,16 +111,19 @@ class ClusterFaults(ClusterObjects):
                 transport=machines.transport,
             )
 
-    async def diagnose(self, *, notes: bool = False) -> list[Finding]:
+    async def diagnose(self, *, notes: bool = False, strict_probes: bool = False) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
 
         No packet is sent: the nodes follow imagined connections, and the causes are derived from
         the API's objects and the state of kernels and daemons.  The list is empty for a healthy
         cluster.  With ``notes``, it also has the unusual but valid states, which have ``is_note``.
+        These include every pod that has been unready or overdue for deletion for 20 s without a
+        finding.  With ``strict_probes``, a new container's failing probe is a finding immediately,
+        instead of after two minutes.
         """
         machines = self._machines
         findings, _ = await lasting_findings.settled_findings(
-            self._api.client, machines.status, machines.transport
+            self._api.client, machines.status, machines.transport, strict_probes=strict_probes
         )
         return [each for each in findings if notes or not each.is_note]
 

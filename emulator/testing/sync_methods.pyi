@@ -160,7 +160,12 @@ class SyncMethods:
     ) -> Matrix:
         """Return who can reach whom, like ``podwire trace --matrix``.  See ``Cluster.trace_matrix``."""
 
-    def diagnose(self, *, notes: bool = False) -> list[Finding]:
+    def diagnose(
+        self,
+        *,
+        notes: bool = False,
+        strict_probes: bool = False,
+    ) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.  See ``Cluster.diagnose``."""
 
     def changes(self) -> list[Change]:

@@ -5,6 +5,7 @@ Each line imports only those below it:
 - ``calls``: the connections that a failing pod opens itself.
 - ``probes`` and ``flows``: what to observe.  ``history``: what flaps.  ``output``: what is printed.
 - ``causes``: the entry points ``explain`` and ``diagnose``.  ``diffs``: what a remedy changes.
+  ``stuck_pods``: the notes on pods that no finding covers.
 - ``changes``: the changes that touch a finding, and the one to blame.
 - ``dns``: lookups that fail, and the settings of CoreDNS and its clients.
 - ``explainers``: the causes of a failed attempt that need the obstacles of the whole cluster.

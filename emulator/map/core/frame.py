@@ -9,6 +9,7 @@ from podwire.agents import networks
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core.diffs.layout import remedy_parts
+from podwire.emulator.diagnosis.core.stuck_pods import grouped
 from podwire.emulator.diagnosis.core.views import objects
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.details import details
@@ -88,6 +89,9 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
     }
     if snapshot.notes:
         frame["notes"] = [_finding(note) for note in snapshot.notes[:MAX_FINDINGS]]
+    if snapshot.stuck_pods:
+        groups = grouped(snapshot.stuck_pods)
+        frame["stuck_pods"] = [_finding(note) for note in groups[:MAX_FINDINGS]]
     if snapshot.is_partly_checked:
         frame["full_check"] = str(Command("podwire diagnose", cluster=observation.cluster))
     if frame["protocol"] and networks.find(evidence.network).is_passive:

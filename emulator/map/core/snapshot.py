@@ -100,6 +100,8 @@ class Snapshot:
     hidden_findings: int = 0
     # Why calls keep failing; these may be optional, so they are not counted or marked.
     notes: tuple[Finding, ...] = ()
+    # A note for each stuck pod that no finding covers.
+    stuck_pods: tuple[Finding, ...] = ()
     # Whether the cluster is too large for the map to follow its connections and calls.
     is_partly_checked: bool = False
 

@@ -45,6 +45,7 @@ def symptoms_of(snapshot: Snapshot) -> Snapshot:
         evidence=(evidence.origin or evidence).derived(_observable).of_version(evidence.version),
         findings=(),
         notes=(),
+        stuck_pods=(),
         last_known=(),
         flows=tuple(flow for flow in snapshot.flows if not _names_a_blocked_port(flow)),
         # A machine's count of drops would point at the one that has the fault.

@@ -12,6 +12,7 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.diagnosis.core.model.finding import FindingKind
 from podwire.emulator.diagnosis.core.services.images import with_pulls_merged
+from podwire.emulator.diagnosis.core.stuck_pods import grouped, stuck_pod_notes
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.diagnosis.lasting_findings import look, settled_findings
 from podwire.emulator.host.control.node import NodeClient
@@ -44,7 +45,7 @@ class Observation:
     at: float
     occasion: str = ""
     evidence: Evidence = field(default_factory=Evidence)
-    # The problems, and then the notes on calls that keep failing.
+    # The problems, and then the notes on stuck pods and on calls that keep failing.
     findings: list[Finding] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
     drops: dict[str, list[DroppedFlow]] = field(default_factory=dict)
@@ -96,8 +97,11 @@ async def _diagnose(seen: Observation, machines: Machines, api: RestClient, sinc
         else:
             found, seen.evidence = await settled_findings(api, machines.status, machines.transport)
             found = with_pulls_merged(found)
-        seen.findings = [each for each in found if not each.is_note]
-        seen.findings += [each for each in found if each.kind == FindingKind.FAILING_CALL]
+        problems = [each for each in found if not each.is_note]
+        calls = [each for each in found if each.kind == FindingKind.FAILING_CALL]
+        # A report omits the other notes, so they cover no pod.
+        stuck = grouped(stuck_pod_notes(problems, seen.evidence))
+        seen.findings = [*problems, *stuck, *calls]
     if seen.evidence.api_error:
         seen.gaps.append(f"pods and events: {seen.evidence.api_error}")
 

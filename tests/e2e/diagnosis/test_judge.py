@@ -83,6 +83,24 @@ def test_each_criterion_can_fail() -> None:
     assert [each.diagnose.repair for each in results[:2]] == [REPAIRED, NO_COMMAND]
 
 
+class ForgetfulJudge(Judge):
+    """For the seed 1, its ``diagnose`` has no notes."""
+
+    def run(self, plan: Plan) -> Result:
+        cluster = self.scene.cluster
+        if plan.seed == 1:
+            diagnose = cluster.diagnose
+            cluster.diagnose = lambda **_: diagnose()
+        return super().run(plan)
+
+
+def test_a_stuck_pod_without_a_note_fails_the_run() -> None:
+    plans = [Plan(seed, SHAPE, ("stuck-pods",), False) for seed in (0, 1)]
+    accounted, forgotten = run_plans(plans, create=ForgetfulJudge)
+    assert (accounted.state, accounted.failures) == ("harmless", [])
+    assert "does not account for the stuck pods" in forgotten.error
+
+
 @pytest.mark.parametrize(
     ("remedy", "commands"),
     [

@@ -14,6 +14,7 @@ import contextlib
 import io
 import json
 import sys
+import time
 from typing import Any, Final
 
 import aiohttp
@@ -29,6 +30,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES, PODS, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.commands import run_in_pod
+from tests.generated.diagnosis.accounting import check_accounting
 
 RESOURCES: Final = {"Node": NODES, "Pod": PODS, "Service": SERVICES, "ConfigMap": CONFIGMAPS}
 REQUEST_TIMEOUT_S: Final = 45.0
@@ -53,10 +55,19 @@ class Observer:
         return await RunningCluster(self._name).status()
 
     async def diagnose(self) -> Any:
-        """Return the findings that ``podwire diagnose -o json`` prints."""
+        """Return the findings that ``podwire diagnose -o json`` prints.
+
+        It asserts that they and the notes account for every stuck pod.
+        """
+        asked_at = time.time()
         with contextlib.redirect_stdout(io.StringIO()) as output:
-            await diagnose.execute(argparse.Namespace(output="json"), RunningCluster(self._name))
-        return json.loads(output.getvalue())["findings"]
+            args = argparse.Namespace(output="json", strict_probes=False)
+            await diagnose.execute(args, RunningCluster(self._name))
+        document = json.loads(output.getvalue())
+        if document["checked"]["pods"]:
+            async with self._api() as api:
+                await check_accounting(api, [*document["findings"], *document["notes"]], asked_at)
+        return document["findings"]
 
     async def objects(self) -> dict[str, Any]:
         found = {}

@@ -51,6 +51,11 @@ Healthy clusters
     start or rollout or while an optional call fails; a finding is then a false alarm even if it
     would vanish later.  Some of the clusters have another cluster domain.
 
+Stuck pods
+    After every ``diagnose``, each pod that has been unready or overdue for deletion for 20 s must
+    be named by a finding or a note (``accounting``); otherwise the run is an error.  The family
+    ``stuck-pods`` adds such pods, which no client needs, so a finding would be a false alarm.
+
 Applications that do not start
     The customization ``start-up`` has a server that needs another one.  Its faults are followed by
     a restart or by a harmless rollout, which no remedy may take back.  The family ``never-worked``

@@ -14,6 +14,7 @@ from tests.generated.diagnosis.changes import (
     kernels,
     rules,
     settings,
+    stuck_pods,
     wrong_servers,
 )
 from tests.generated.diagnosis.customizations.catalog import RECIPES, choose_recipes
@@ -37,6 +38,8 @@ _DISTRACTED: Final = 0.3
 _PAUSED: Final = 0.05
 # The share of runs that install a broken application instead of what they have drawn.
 _NEVER_WORKED: Final = 0.08
+# The share of benign runs that have stuck pods instead.
+_STUCK_PODS: Final = 0.4
 # The share of benign runs in a cluster with another domain.
 _IN_OTHER_DOMAIN: Final = 0.2
 # The weight of all faults of a cluster's customizations together.
@@ -88,6 +91,7 @@ _SINGLE: Final = {
     "wrong-server": Family(wrong_servers.wrong_server, 7),
     "benign": Family(benign.benign, 5),
     "never-worked": Family(never_worked, 0),
+    "stuck-pods": Family(stuck_pods.stuck_pods, 0),
 }
 _OWN: Final = {name: Family(functools.partial(_own_fault, name), 0) for name in RECIPES}
 FAMILIES: Final = GENERIC | _SINGLE | _OWN
@@ -127,6 +131,8 @@ def plan_of(seed: int) -> Plan:
     first, second = rng.choices([*weights], [*weights.values()], k=2)
     if Random(f"installation {seed}").random() < _NEVER_WORKED:
         first = "never-worked"
+    if first == "benign" and Random(f"stuck pods {seed}").random() < _STUCK_PODS:
+        return Plan(seed, shape, ("stuck-pods",), False, block, customizations)
     if first == "benign" and rng.random() < _IN_OTHER_DOMAIN:
         # A negative block is shared with no other seed.
         return Plan(seed, OTHER_DOMAIN, (first,), False, block=-1 - seed)

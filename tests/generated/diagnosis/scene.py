@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire import Cluster, PodwireError
+from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.generated.diagnosis.answers import Answer, Form
 from tests.generated.diagnosis.changes.change import patch
 from tests.generated.diagnosis.clients import Clients, forbidden_flows, wanted_flows
@@ -174,7 +175,7 @@ class Scene:
 
     async def diagnose(self) -> list[Answer]:
         with self._timed("diagnose"):
-            found = await self.cluster.diagnose(notes=True)
+            found = await checked_diagnosis(self.cluster)
         return [Answer(e.cause, e.remedy, Form.NOTE if e.is_note else Form.FAILURE) for e in found]
 
     def describe(self, flow: Flow) -> str:

@@ -16,6 +16,7 @@ from podwire.emulator.reach.inputs.reader import read
 from podwire.emulator.reach.notes import notes_of
 from podwire.emulator.reach.run import Request, read_questions
 from podwire.emulator.reach.run import run as run_reach
+from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.generated.diagnosis.answers import Form
 from tests.generated.diagnosis.clients import Clients
 from tests.generated.diagnosis.plans import plan_of
@@ -41,6 +42,7 @@ _NOT_DUMPED: Final = (
     *("APIService", "ComponentStatus", "NodeMetrics", "PodMetrics"),
 )
 _TRACED_FLOWS: Final = 1
+_SKIPPED_FAMILIES: Final = ("benign", "stuck-pods", "flapping")
 
 
 class _Examination(NamedTuple):
@@ -152,7 +154,7 @@ class RoundTrip:
         return failing[:_TRACED_FLOWS]
 
     async def _examine(self, flows: Sequence[Flow]) -> _Examination:
-        findings = await self.scene.cluster.diagnose(notes=True)
+        findings = await checked_diagnosis(self.scene.cluster)
         causes, undelivered = [], []
         for flow in flows:
             answers = await self.scene.trace(flow)
@@ -202,5 +204,5 @@ def _gained(change: Change, original: _Examination, copy: _Examination) -> list[
 def plans_of(seeds: Iterable[int]) -> Iterator[Plan]:
     """Yield the plans that have IPv4 and a lasting fault, each with only its first change."""
     for given in map(plan_of, seeds):
-        if 4 in given.shape.versions and given.families[0] not in ("benign", "flapping"):
+        if 4 in given.shape.versions and given.families[0] not in _SKIPPED_FAMILIES:
             yield given._replace(families=given.families[:1], is_screened=True)

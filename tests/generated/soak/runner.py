@@ -16,6 +16,7 @@ import podwire
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.search.core.shrinker import shrink
+from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.generated.diagnosis.commands import Terminal, commands_in
 from tests.generated.recovered.addresses import duplicates, violations_of
 from tests.generated.recovered.objects import Violation
@@ -142,8 +143,11 @@ class Soak:
     async def findings(self) -> list[Violation]:
         return [
             Violation("diagnose", f"{finding.kind}: {finding.cause} {finding.remedy}")
-            for finding in await self.cluster.diagnose()
+            for finding in await self._problems()
         ]
+
+    async def _problems(self) -> list[podwire.Finding]:
+        return [each for each in await checked_diagnosis(self.cluster) if not each.is_note]
 
     async def _lasting(self, check: Callable[[], Awaitable[list[Violation]]]) -> list[Violation]:
         """Repeat a check until it passes, and return its violations if it never does."""
@@ -163,7 +167,7 @@ class Soak:
 
     async def _apply_remedies(self) -> None:
         kinds = KNOWN_FAILURES.get(self._network)
-        for finding in await self.cluster.diagnose() if kinds else ():
+        for finding in await self._problems() if kinds else ():
             text = f"{finding.cause} {finding.remedy}"
             # While a remedy takes effect, the finding can only advise to wait.
             commands = commands_in(finding.remedy)

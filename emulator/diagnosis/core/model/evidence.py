@@ -96,6 +96,8 @@ class Evidence:
     changed_objects: Mapping[ObjectKey, Object] = field(default_factory=dict)
     # The control plane's Unix time at which it returned the journal.
     journal_time: float = 0.0
+    # The seconds since then; the map keeps a journal for as long as nothing is added to it.
+    journal_age_s: float = 0.0
     # The seconds since the last injected fault or outage ended, if one is known.
     last_fault_s: float | None = None
     # The length of the pauses of each slow machine.
@@ -116,6 +118,8 @@ class Evidence:
     # lost one a sentence such as "machine c has not responded for 12 s".
     hosts: Mapping[str, str] = field(default_factory=dict)
     lost: Mapping[str, str] = field(default_factory=dict)
+    # Whether a failing probe is a fault even if its container may still be starting.
+    strict_probes: bool = False
     version: int = 4
     # Only in a cluster with IPv6: the pod and Service ranges of each version, the primary one
     # first, and the evidence from which each version's is projected.
@@ -157,9 +161,11 @@ class Evidence:
     @cached_property
     def now(self) -> float:
         """The cluster's Unix time; 0 if neither the journal nor a node's history was read."""
+        if self.journal_time:
+            return self.journal_time + self.journal_age_s
         nodes = (self.origin or self).nodes.values()
         times = (node["history"]["now"] for node in nodes if "history" in node)
-        return self.journal_time or max(times, default=0.0)
+        return max(times, default=0.0)
 
     @cached_property
     def cluster_domain(self) -> str:

@@ -115,6 +115,8 @@ class FindingKind(StrEnum):
     POD_STARTING = "pod-starting"  # A pod is still starting.
     POD_STUCK = "pod-stuck"  # A pod has been starting for minutes, or pods wait for each other.
     POD_TERMINATING = "pod-terminating"  # A pod is terminating.
+    POD_UNREADY = "pod-unready"  # A pod has been unready for 20 s, without a finding (a note).
+    POD_DELETION_OVERDUE = "pod-deletion-overdue"  # A deleted pod does not go away (a note).
     POD_FINISHED = "pod-finished"  # A pod has ended and will not restart.
     POD_FAULT = "pod-fault"  # A pod has an injected fault.
     POD_NODE_DOWN = "pod-node-down"  # A pod's node is down or not ready.

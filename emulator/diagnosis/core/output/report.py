@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.diagnosis.core import stuck_pods
 from podwire.emulator.diagnosis.core.diffs.layout import remedy_lines
 from podwire.emulator.diagnosis.core.model.finding import FindingKind
 from podwire.emulator.diagnosis.core.output.change_lines import change_lines
@@ -81,9 +83,12 @@ def as_text(findings: Sequence[Finding], evidence: Evidence) -> str:
     """Return a numbered list of the problems, or one line on what was checked; then the notes."""
     problems, notes = _problems_and_notes(findings)
     paragraphs = [_entry(number, problem) for number, problem in enumerate(problems, start=1)]
+    stuck = [note for note in notes if note.kind in stuck_pods.NOTE_KINDS]
     if not problems:
-        paragraphs.append(_all_clear(evidence))
+        paragraphs.append(_all_clear(evidence, len(stuck)))
     if notes:
+        others = [note for note in notes if note.kind not in stuck_pods.NOTE_KINDS]
+        notes = [*stuck_pods.grouped(stuck), *others]
         causes = _abridged([note.cause for note in notes], MAX_NOTES_SHOWN)
         paragraphs.append("\n".join(f"Note: {cause}" for cause in causes))
     return "\n\n".join(paragraphs)
@@ -99,14 +104,15 @@ def _problems_and_notes(findings: Sequence[Finding]) -> tuple[list[Finding], lis
     return problems, notes
 
 
-def _all_clear(evidence: Evidence) -> str:
+def _all_clear(evidence: Evidence, stuck_count: int) -> str:
     """Return the line for a cluster without problems."""
     counts = []
     for key, count in checked(evidence).items():
         singular, plural = _NOUNS[key]
         if count:
             counts.append(f"{count} {singular if count == 1 else plural}")
-    return f"No problems found; checked {', '.join(counts) or 'the control plane'}."
+    doubt = f", but {counted(stuck_count, 'pod')} may be stuck" if stuck_count else ""
+    return f"No problems found{doubt}; checked {', '.join(counts) or 'the control plane'}."
 
 
 def _entry(number: int, finding: Finding) -> str:

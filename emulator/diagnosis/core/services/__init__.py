@@ -12,6 +12,7 @@ A request passes these stages, and each has its modules:
 ``applications``.  ``standby`` recognizes the unusual states that are only notes.  ``images``
 reports failed pulls and stand-ins.  ``progress`` distinguishes a long start from a stuck one.
 ``kubelet_probes`` explains why a probe is refused, and whether that is normal during a start.
+``deletions`` explains why a deleted pod still exists.
 
 An HTTP proxy adds a stage in front: ``ingresses``, ``ingress_backends``, ``gateways`` and
 ``proxy_pods``.  ``port_remedies`` writes the commands that correct a Service's port, and ``checks``

@@ -82,14 +82,7 @@ def container_statuses(pod: Object) -> list[Object]:
 
 def container_problems(pod: Object, evidence: Evidence) -> Iterator[PodProblem]:
     """Yield the problem of each container of a pod that has one, in the order of their start."""
-    init_specs = {spec["name"]: spec for spec in items(pod, "spec", "initContainers")}
-    specs = init_specs | {spec["name"]: spec for spec in items(pod, "spec", "containers")}
-    for status in container_statuses(pod):
-        spec = specs.get(status["name"])
-        if spec is None or status.get("ready"):
-            continue
-        is_init = spec["name"] in init_specs and spec.get("restartPolicy") != "Always"
-        container = _Container(pod, spec, status, is_init)
+    for container in _unready_containers(pod):
         problem = (
             _exited_for_good(container)
             or _not_created(container)
@@ -99,6 +92,17 @@ def container_problems(pod: Object, evidence: Evidence) -> Iterator[PodProblem]:
         )
         if problem:
             yield problem
+
+
+def _unready_containers(pod: Object) -> Iterator[_Container]:
+    init_specs = {spec["name"]: spec for spec in items(pod, "spec", "initContainers")}
+    specs = init_specs | {spec["name"]: spec for spec in items(pod, "spec", "containers")}
+    for status in container_statuses(pod):
+        spec = specs.get(status["name"])
+        if spec is None or status.get("ready"):
+            continue
+        is_init = spec["name"] in init_specs and spec.get("restartPolicy") != "Always"
+        yield _Container(pod, spec, status, is_init)
 
 
 def _exited_for_good(container: _Container) -> PodProblem | None:
@@ -213,10 +217,10 @@ class FailedProbe(NamedTuple):
 
     def describe_failure(self) -> str:
         """Return a clause such as "its readiness probe of port 80 fails (connection refused)"."""
-        clause = f"its {self.kind} probe {self._describe_target()} fails"
+        clause = f"its {self.kind} probe {self.describe_target()} fails"
         return f"{clause} ({quoted(self.output)})" if self.output.strip() else clause
 
-    def _describe_target(self) -> str:
+    def describe_target(self) -> str:
         """Return the words after "probe", such as "of /healthz on port 80", or its command."""
         connection = self.connection
         if not connection:
@@ -235,6 +239,27 @@ def _probe_failure(container: _Container, evidence: Evidence) -> PodProblem | No
     state = "keeps being restarted" if probe.restarts_container else "is not ready"
     remedy = f"Correct the {probe.kind}Probe of container {container.name}{_OR_SERVER}"
     return PodProblem(FindingKind.POD_PROBE, f"{state}: {probe.describe_failure()}", remedy, probe)
+
+
+def unpassed_probe(pod: Object, evidence: Evidence) -> str:
+    """Return a clause on the first probe that a running container has yet to pass, or "".
+
+    The container's status determines the probe.  An event adds only its failure, because events
+    expire, and outlive a startup probe that has succeeded since.
+    """
+    for container in _unready_containers(pod):
+        kind = "readiness" if container.status.get("started", True) else "startup"
+        spec = container.spec.get(f"{kind}Probe")
+        if not spec or not container.is_running:
+            continue
+        message = last_warning(
+            pod, evidence, "Unhealthy", container=container.name, prefix=kind.capitalize()
+        )
+        probe = FailedProbe(container, kind, spec, message.partition(":")[2], False)
+        if message:
+            return f"in container {container.name}, {probe.describe_failure()}"
+        return f"{container.phrase} has not passed its {kind} probe {probe.describe_target()}"
+    return ""
 
 
 def killing_probe(pod: Object, name: str, evidence: Evidence) -> FailedProbe | None:

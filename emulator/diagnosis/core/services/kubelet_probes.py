@@ -3,6 +3,8 @@
 The probes of a healthy container also fail until its server has started, and in many ways: by a
 refusal, a timeout, a status of 5xx or a command's exit code.  So during a container's first start,
 ``may_be_starting`` excuses every failure unless the evidence shows that waiting will not repair it.
+With ``Evidence.strict_probes``, it excuses only a startup probe and the first refusals, and not
+even those if a Service has no endpoints because of them.
 """
 
 from __future__ import annotations
@@ -22,12 +24,17 @@ from podwire.emulator.diagnosis.core.services.sockets import (
     wrong_address,
     wrong_family,
 )
-from podwire.emulator.diagnosis.core.views.objects import condition, events_of
+from podwire.emulator.diagnosis.core.views.objects import (
+    condition,
+    endpoints_of,
+    events_of,
+    selected_pods,
+)
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
-from podwire.emulator.kube.client.meta import parse_time, pod_ips
+from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.model.evidence import Entries, Evidence, Object
     from podwire.emulator.diagnosis.core.services.containers import FailedProbe, PodProblem
     from podwire.emulator.host.control.container_activity import FailedCall
     from podwire.emulator.host.control.node_state import Listener
@@ -117,16 +124,26 @@ def may_be_starting(probe: FailedProbe, evidence: Evidence) -> bool:
     pod = probe.container.pod
     if not _is_first_start(probe) or _has_failed_review(pod, evidence):
         return False
-    # ``started`` is false until the startup probe succeeds, whose failures are expected.
-    if not probe.container.status.get("started", True):
-        return True
     events = events_of(pod, evidence, "Unhealthy")
     is_early = all(event.get("count", 1) < _FAILURES_AT_START for event in events)
-    if is_early and all("refused" in event.get("message", "") for event in events):
+    is_early_refusal = is_early and all("refused" in event.get("message", "") for event in events)
+    # ``started`` is false until the startup probe succeeds, whose failures are expected.
+    is_expected = is_early_refusal or not probe.container.status.get("started", True)
+    if evidence.strict_probes:
+        return is_expected and not evidence.find(_index_awaited_pods, key_of(pod))
+    if is_expected:
         return True
     if not is_early and dig(pod, "metadata", "labels", "k8s-app") in _PROMPT_DAEMONS:
         return False
     return not is_mistaken(probe, evidence) and not _is_obstructed(probe, evidence)
+
+
+def _index_awaited_pods(evidence: Evidence) -> Entries:
+    """Index the pods of the Services that have no endpoints, by their keys."""
+    for service in evidence.all("Service"):
+        if not endpoints_of(service, None, evidence):
+            for pod in selected_pods(service, evidence):
+                yield key_of(pod), pod
 
 
 def is_mistaken(probe: FailedProbe, evidence: Evidence) -> bool:

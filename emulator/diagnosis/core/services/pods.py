@@ -18,6 +18,7 @@ from podwire.emulator.diagnosis.core.services.containers import (
     container_problems,
     container_statuses,
 )
+from podwire.emulator.diagnosis.core.services.deletions import is_deletion_overdue, overdue_deletion
 from podwire.emulator.diagnosis.core.services.kubelet_probes import may_be_starting, with_listeners
 from podwire.emulator.diagnosis.core.services.progress import MAX_START_S, is_working
 from podwire.emulator.diagnosis.core.views.objects import (
@@ -61,7 +62,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
     node = machine_of(pod["spec"].get("nodeName", ""), evidence)
     problem = (
         _node_problem(pod, node, evidence)
-        or _end_of_life(pod)
+        or _end_of_life(pod, evidence)
         or _unschedulable(pod)
         or _lost_sandbox(pod, node, evidence)
         or _injected_fault(pod, evidence)
@@ -85,18 +86,23 @@ def is_stuck(pod: Object, evidence: Evidence) -> bool:
 def is_overdue(pod: Object, evidence: Evidence) -> bool:
     """Return whether a pod's status has not advanced for minutes, beyond what probes allow."""
     node = evidence.get("Node", pod["spec"].get("nodeName", "")) or {}
-    conditions = [condition(node, "Ready"), *items(pod, "status", "conditions")]
-    times = [each.get("lastTransitionTime") for each in conditions]
-    first_runs = (status for status in container_statuses(pod) if not status.get("restartCount"))
-    times += [dig(status, "state", "running", "startedAt") for status in first_runs]
+    node_ready_at = parse_time(condition(node, "Ready").get("lastTransitionTime"))
     delays = [
         dig(spec, probe, "initialDelaySeconds") or 0
         for spec in items(pod, "spec", "containers")
         for probe in ("startupProbe", "readinessProbe")
     ]
-    progressed_at = max(created_at(pod), *map(parse_time, times))
+    progressed_at = max(last_progress(pod), node_ready_at)
     allowed_s = max(MAX_START_S, _startup_budget_s(pod)) + max(delays, default=0)
     return bool(0 < progressed_at < evidence.now - allowed_s)
+
+
+def last_progress(pod: Object) -> float:
+    """Return the Unix time at which a pod's status last advanced; a restart does not count."""
+    times = [each.get("lastTransitionTime") for each in items(pod, "status", "conditions")]
+    first_runs = (status for status in container_statuses(pod) if not status.get("restartCount"))
+    times += [dig(status, "state", "running", "startedAt") for status in first_runs]
+    return max([created_at(pod), *map(parse_time, times)])
 
 
 def _startup_budget_s(pod: Object) -> float:
@@ -172,8 +178,10 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | No
     return None
 
 
-def _end_of_life(pod: Object) -> PodProblem | None:
+def _end_of_life(pod: Object, evidence: Evidence) -> PodProblem | None:
     """Explain a pod that is terminating, was rejected or has finished."""
+    if is_deletion_overdue(pod, evidence):
+        return overdue_deletion(pod, evidence)
     if "deletionTimestamp" in pod["metadata"]:
         return PodProblem(
             FindingKind.POD_TERMINATING, "is terminating", "Wait for its replacement, or create one"

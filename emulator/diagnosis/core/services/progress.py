@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 # A start that makes no progress for this long is a fault.
 MAX_START_S: Final = 120.0
+# A pod that is unready, or overdue for deletion, for this long is at least a note.
+STUCK_AFTER_S: Final = 20.0
 # What retry loops print.  One that waits for a file or an HTTP status has no failed call.
 _RETRYING: Final = re.compile(
     r"\b((?<!please )a?wait(ing)?|retry(ing)?|attempt|again|sleeping|polling|yet|missing"

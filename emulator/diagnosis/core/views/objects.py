@@ -20,6 +20,7 @@ from podwire.emulator.kube import counterfactuals
 from podwire.emulator.kube.apimachinery import hostports
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
+from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -51,10 +52,16 @@ class Endpoint(NamedTuple):
 
 def label(obj: Object) -> str:
     """Return an object's name, with its namespace unless that is ``default``."""
-    namespace = namespace_of(obj)
-    if namespace in _IMPLICIT_NAMESPACES:
-        return name_of(obj)
-    return f"{namespace}/{name_of(obj)}"
+    return _label(namespace_of(obj), name_of(obj))
+
+
+def label_of(about: Subject) -> str:
+    """Return the ``label`` of a finding's subject."""
+    return _label(about.namespace, about.name)
+
+
+def _label(namespace: str, name: str) -> str:
+    return name if namespace in _IMPLICIT_NAMESPACES else f"{namespace}/{name}"
 
 
 def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
@@ -152,6 +159,22 @@ def last_warning(
     # Timestamps have whole seconds.  The sort is stable, so the last of equal ones wins.
     events.sort(key=lambda event: event.get("lastTimestamp") or "")
     return str(events[-1].get("message", ""))
+
+
+def warning_since(obj: Object, evidence: Evidence, since: float) -> str:
+    """Return the reason and message of an object's latest warning since a Unix time, or ""."""
+    events = evidence.find(_index_events, obj["metadata"].get("uid"))
+    warnings = [event for event in events if event.get("type") == "Warning"]
+    warnings.sort(key=_last_seen)
+    if not warnings or _last_seen(warnings[-1]) < since:
+        return ""
+    return ": ".join(filter(None, (warnings[-1].get("reason"), warnings[-1].get("message"))))
+
+
+def _last_seen(event: Object) -> float:
+    """Return the Unix time of an event's last occurrence, whichever API has created it."""
+    in_series = dig(event, "series", "lastObservedTime")
+    return parse_time(in_series or event.get("lastTimestamp") or event.get("eventTime"))
 
 
 def _is_about_container(event: Object, container: str) -> bool:

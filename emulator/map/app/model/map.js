@@ -31,6 +31,7 @@
  * @property {{sample: import("../view/patch.js").Tree, text: string}[]} [legend]
  * @property {Finding[]} findings
  * @property {Finding[]} [notes] Why calls of pods keep failing.
+ * @property {Finding[]} [stuck_pods] The notes on stuck pods that no finding covers.
  * @property {string} [full_check] In a large cluster, the command that checks what the map omits.
  * @property {number} [hidden_findings] Only in a frame without causes, which lists no findings.
  * @property {{at: number, text: string, key: string, level: string}[]} events

@@ -42,7 +42,7 @@ const remedyOf = (parts) =>
  * @param {number} now
  */
 export function statusTab(frame, controls, now) {
-  const { findings, notes = [], timers, faults, events, can_act } = frame;
+  const { findings, notes = [], stuck_pods = [], timers, faults, events, can_act } = frame;
   const dropping = frame.flows.filter(hasDrops).slice(0, MAX_FLOWS);
   /** @param {typeof findings[number]} finding */
   const finding = ({ kind, key, cause, remedy_parts, effects }, index) =>
@@ -78,15 +78,19 @@ export function statusTab(frame, controls, now) {
   const hidden = frame.hidden_findings
     ? `Podwire has ${counted(frame.hidden_findings, "finding")}. Try the terminal first.`
     : "Injected faults and changes are hidden.";
+  const allClear = stuck_pods.length
+    ? tree("p", { class: "soft" }, "No problems found, but pods may be stuck.")
+    : tree("p", { class: "healthy" }, "No problems found.");
   return [
     section(
       "Findings",
       findings.length > 0 && list("findings", findings.map(finding)),
-      findingCount(frame) === 0 && tree("p", { class: "healthy" }, "No problems found."),
+      findingCount(frame) === 0 && allClear,
       frame.full_check &&
         tree("p", { class: "soft" }, PARTLY_CHECKED, commandLine(frame.full_check)),
       hidesCauses(frame) && causesCover(hidden, controls),
     ),
+    stuck_pods.length > 0 && section("Pods that may be stuck", list("notes", stuck_pods.map(note))),
     notes.length > 0 && section("Calls that keep failing", list("notes", notes.map(note))),
     timers.length > 0 && section("Running timers", list("timers", timers.map(timer))),
     faults.length > 0 && section("Active faults", list("faults", faults.map(fault))),
