@@ -233,6 +233,22 @@ async def test_a_manual_fault_appears_with_its_finding_until_it_is_repaired(
     assert "Resolved: " in await page.evaluate("announced")
 
 
+async def test_a_stuck_pod_appears_with_its_note(page: Page, cluster: Podwire) -> None:
+    unscheduled = json.dumps({"spec": {"schedulerName": "absent"}})
+    # An old condition saves the wait until the pod counts as stuck.
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": "2020-01-01T00:00:00Z"}
+    status = json.dumps({"status": {"conditions": [unready]}})
+    cluster.kubectl("run", "stuck", "--image=nginx", f"--overrides={unscheduled}")
+    try:
+        cluster.kubectl("patch", "pod", "stuck", "--subresource=status", "-p", status)
+        (note,) = json.loads(cluster.podwire("diagnose", "-o", "json").out)["notes"]
+        assert "the scheduler absent has not assigned it" in note["cause"]
+        await page.shows("No problems found, but pods may be stuck.", note["cause"])
+    finally:
+        cluster.kubectl("delete", "pod", "stuck")
+    await page.until(HEALTHY)
+
+
 async def test_a_click_partitions_a_link_and_shows_the_command(
     page: Page, cluster: Podwire
 ) -> None:
