@@ -89,7 +89,7 @@ class Sandbox:
     # About sysctls of the pod that have no effect.
     warnings: tuple[str, ...] = ()
     # About a CNI configuration or result that a real node would treat differently.
-    cni_warnings: tuple[str, ...] = ()
+    cni_warnings: tuple[str, ...] = field(default=(), kw_only=True)
     # The last name server that ran in the pod, if any.
     name_servers: list[Callable[[], Replica]] = field(default_factory=list)
     # By the names of the containers that have run in it.
