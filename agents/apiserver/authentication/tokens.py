@@ -183,8 +183,12 @@ class ServiceAccountTokens:
             return json.loads(base64.urlsafe_b64decode(payload + b"==")) if is_ours else None
         from jwt import PyJWS, PyJWTError
 
+        from podwire.emulator.base.jwt_keys import bound_key
+
+        jws = PyJWS()
+        key = bound_key(jws, self._keys.public, _METHOD)
         try:
-            return json.loads(PyJWS().decode(token, self._keys.public, [_METHOD]))
+            return json.loads(jws.decode(token, key, [_METHOD]))
         except PyJWTError:
             return None
 

@@ -18,6 +18,7 @@ from jwt.algorithms import HMACAlgorithm
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.jwt_keys import bound_key
 from podwire.etcd.core.auth import AuthInfo
 from podwire.etcd.core.auth_tokens import DEFAULT_TTL_S
 from podwire.etcd.core.errors import Code, EtcdError
@@ -85,12 +86,14 @@ class _Signer:
 
     def sign(self, payload: bytes) -> str:
         """Return the payload as a signed token."""
-        return self._jws.encode(payload, self._private, self._method)
+        key = bound_key(self._jws, self._private, self._method)
+        return self._jws.encode(payload, key, self._method)
 
     def verify(self, token: str) -> bytes | None:
         """Return the payload of a token with a valid signature, else None."""
+        key = bound_key(self._jws, self._public, self._method)
         try:
-            payload: bytes = self._jws.decode(token, self._public, [self._method])
+            payload: bytes = self._jws.decode(token, key, [self._method])
         except (PyJWTError, UnicodeEncodeError):
             return None
         return payload
