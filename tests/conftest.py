@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
+from podwire.emulator.base import warning_filters
 from podwire.emulator.cluster.client import packet_path
 from tests.support.defect_warnings import DefectWarnings
 from tests.support.paths import PEERS
@@ -48,6 +49,9 @@ settings.load_profile("whole")
 if (PEERS / "etcd").is_dir():
     os.environ.setdefault("PODWIRE_TEST_BGP", str(PEERS))
     os.environ.setdefault("PODWIRE_TEST_ETCD", str(PEERS / "etcd/usr/bin/etcd"))
+
+# Unlike a user's test, one of ours must fail for a warning in the cluster's tasks.
+warning_filters.is_isolated = False
 
 # No test may reach the cluster that the developer's shell has selected.
 os.environ.pop("PODWIRE_CLUSTER", None)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from podwire.emulator.base.user_code import OPTION
+from podwire.emulator.base.warning_filters import child_filter_options
 
 # The entry of ``sys.path`` that contains the package.  An import of ``podwire`` would make this
 # layer depend on the whole public API.
@@ -20,7 +21,7 @@ def python_command(*arguments: str, runs_user_code: bool = False) -> list[str]:
     With ``-m`` and ``-c``, a project's ``secrets.py`` would replace Python's.  A process that
     ``runs_user_code`` still finds networks and images there: see ``user_code.py``.
     """
-    command = [sys.executable]
+    command = [sys.executable, *child_filter_options(os.environ.get("PYTHONWARNINGS", ""))]
     if not _runs_in_own_source():
         command.append("-P")
     if runs_user_code:

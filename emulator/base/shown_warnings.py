@@ -10,6 +10,8 @@ import enum
 import sys
 import warnings
 
+from podwire.emulator.base.warning_filters import IN_CLUSTER
+
 
 class Raisable(enum.Enum):
     """The released warnings that an "error" filter raises.  Do not add any.
@@ -35,9 +37,13 @@ def show_warning(
     file, line = frame.f_code.co_filename, frame.f_lineno if stacklevel else 0
     module = frame.f_globals.get("__name__", "<string>")
     registry = frame.f_globals.setdefault("__warningregistry__", {})
+    # The warning is meant for the user, whose filters apply even if the cluster issues it.
+    token = IN_CLUSTER.set(False)
     try:
         warnings.warn_explicit(text, category, file, line, module, registry)
     except category as warning:
         if raisable is not None:
             raise
         warnings.showwarning(warning, category, file, line)
+    finally:
+        IN_CLUSTER.reset(token)

@@ -168,6 +168,10 @@ def _run(arguments: list[str], owns_process: bool) -> int:
     # start.
     gc.disable()
     try:
+        if owns_process and sys.warnoptions and arguments and arguments[0] in _REAL_TIME:
+            from podwire.emulator.base.warning_filters import reset_process_filters
+
+            reset_process_filters()
         if not arguments and "_ARGCOMPLETE" in os.environ:
             _complete()
         with interrupts_deferred():

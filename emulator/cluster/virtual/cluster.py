@@ -22,6 +22,7 @@ from podwire.agents.apiserver.journal.core.log import Journal
 from podwire.agents.controllers.table import CONTROLLERS
 from podwire.emulator.base.cpython.collector import COLLECTOR, LARGE_CLUSTER_NODES
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.components.control_plane_process import (
@@ -120,7 +121,7 @@ class VirtualCluster:
         """Start a cluster with its files in ``directory``, and return it when it is ready."""
         if len(spec.nodes) >= LARGE_CLUSTER_NODES:
             world.loop.collect_less_often()
-        with COLLECTOR.starting_cluster():
+        with COLLECTOR.starting_cluster(), cluster_filters():
             cluster = cls(world, spec, directory, controllers)
             try:
                 await cluster._start_components()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.node.daemon import Node
 from podwire.emulator.base.error_location import describe_exception
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.cluster.components import etcd
 from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
@@ -94,7 +95,8 @@ class Component:
 
     def __init__(self, site: SharedInfrastructure, name: str, run: Run, *addresses: str) -> None:
         self.name = name
-        self.host = site.world.host(name, *addresses)
+        with cluster_filters():  # the host's tasks inherit this context
+            self.host = site.world.host(name, *addresses)
         self.is_ready = False
         # It is being removed, and does not start again.
         self.is_leaving = False

@@ -10,6 +10,7 @@ import copy
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
+from podwire.emulator.base.warning_filters import IN_CLUSTER
 from podwire.emulator.net.aio.socket_options import (
     BRIDGE,
     DEFAULT_OPTIONS,
@@ -85,7 +86,12 @@ class BridgeTransport(StackTransport):
                 self._reading = True  # a paused reader would lose what arrived before the error
             elif self._is_flushing:
                 self._writing_paused = False  # ``resume_writing`` would let a drain succeed
-        super()._notify_protocol()
+        # The protocol is the user's code, although the node's context calls it.
+        token = IN_CLUSTER.set(False)
+        try:
+            super()._notify_protocol()
+        finally:
+            IN_CLUSTER.reset(token)
         if self._held and connection.snd.una >= self._small_end:
             self._push()
         if self._is_flushing:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.usage import current_usage
+from podwire.emulator.base.warning_filters import IN_CLUSTER
 from podwire.emulator.net.addr import (
     IP_MAX,
     MAX_PORT,
@@ -385,6 +386,7 @@ class StackDatagramTransport(asyncio.DatagramTransport):
         self._loop = loop
         self._socket = sock
         self._protocol = protocol
+        self._is_in_cluster = IN_CLUSTER.get()
         self._scheduled = False
         self._closing = False
         self._usage = current_usage()
@@ -411,6 +413,9 @@ class StackDatagramTransport(asyncio.DatagramTransport):
         self._scheduled = False
         if self._closing:
             return
+        # This callback has a copy of the sender's context, but needs the owner's warning filters.
+        if IN_CLUSTER.get() is not self._is_in_cluster:
+            IN_CLUSTER.set(self._is_in_cluster)
         error = self._socket.take_error()
         if error:
             self._protocol.error_received(linux.error(error))

@@ -28,6 +28,7 @@ from podwire.emulator.base import linux, sharing
 from podwire.emulator.base.cpython import collector
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.task_order import PortableOrderLoop
+from podwire.emulator.base.warning_filters import keep_cluster_filters_first
 from podwire.emulator.net.aio.asyncio_network import start_tls
 from podwire.emulator.net.sim.host import current_host
 from podwire.emulator.net.sim.instants import Instants
@@ -87,6 +88,7 @@ class _VirtualSelector(selectors.BaseSelector):
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self.iterations += 1
+        keep_cluster_filters_first()
         if self.instants.pending:
             timeout = self._until_next_instant(timeout)
         if self.before_waiting is not None:
@@ -263,6 +265,11 @@ class SimLoop(PortableOrderLoop):
         """
         if not isinstance(context.get("exception"), asyncio.CancelledError):
             super().call_exception_handler(context)
+
+    def create_future(self) -> asyncio.Future[Any]:
+        """Create a future.  Its caller, which is about to wait, may have added a warning filter."""
+        keep_cluster_filters_first()
+        return asyncio.Future(loop=self)
 
     def next_task_number(self) -> int:
         """Number the tasks of this loop from 1."""

@@ -24,6 +24,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.kube.client.rest import RestClient
@@ -120,7 +121,8 @@ class Proxy:
         if len(self._connections) >= MAX_CONNECTIONS:
             writer.transport.abort()
             return
-        task = asyncio.create_task(self._handle(reader, writer), name="api-proxy")
+        with cluster_filters():
+            task = asyncio.create_task(self._handle(reader, writer), name="api-proxy")
         self._connections.add(task)
         task.add_done_callback(self._connections.discard)
 

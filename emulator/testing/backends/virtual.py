@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.spec.conflicts import spec_warnings
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
@@ -202,9 +203,10 @@ class Simulated(Machines):
         out, err, pipe = Buffer(), Buffer(), Pipe()
         pipe.write(stdin.encode())
         pipe.close_write()
-        code = await found.execute(
-            argv, stdin=pipe.reader, stdout=out, stderr=err, interrupt=asyncio.Event()
-        )
+        with cluster_filters():
+            code = await found.execute(
+                argv, stdin=pipe.reader, stdout=out, stderr=err, interrupt=asyncio.Event()
+            )
         return Completed(code, out.text, err.text)
 
     async def logs(

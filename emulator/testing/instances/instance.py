@@ -16,6 +16,7 @@ import weakref
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.warning_filters import IN_CLUSTER
 from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.errors import ErrorLog
@@ -146,6 +147,7 @@ class Instance:
         """Return a copy of the current context in which code belongs to this instance."""
         context = contextvars.copy_context()
         context.run(CURRENT.set, self)
+        context.run(IN_CLUSTER.set, False)
         return context
 
     def record(self, error: BaseException) -> None:
