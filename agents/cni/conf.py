@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.agents.cni.conf_checks import conf_warnings
+from podwire.agents.cni.conf_checks import chain_warnings, conf_warnings
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.versions import select_version
 from podwire.emulator.base.files.disk_errors import MALFORMED
@@ -123,7 +123,7 @@ def parse_conf(text: str, path: str) -> NetworkConf:
         version,
         tuple(chained),
         path,
-        tuple(conf_warnings(document, is_conflist=is_conflist)),
+        (*conf_warnings(document, is_conflist=is_conflist), *chain_warnings(chained)),
         is_conflist and str(document.get("loadOnlyInlinedPlugins")).lower() != "true",
     )
 

@@ -76,3 +76,19 @@ def test_plugins_in_the_networks_directory_cause_a_warning(tmp_path):
 
     file.write_text(json.dumps(LIST | {"loadOnlyInlinedPlugins": True}))
     assert not load_conf(tmp_path).warnings
+
+
+@pytest.mark.parametrize(
+    ("plugin", "problem"),
+    [
+        ({"type": "flannel", "delegate": {"mtu": "1400"}}, "'mtu' has the wrong type"),
+        ({"type": "portmap", "snat": "false"}, "write true or false"),
+        ({"type": "bridge", "ipam": {"subnet": "10.0.0.1/24"}}, "write 10.0.0.0/24"),
+        ({"type": "bridge", "ipam": {"subnet": "none", "ranges": [[]]}}, None),
+        ({"type": "bridge", "ipam": {"ranges": [1]}}, None),
+        ({"type": "mine", "mtu": "1400"}, None),
+    ],
+)
+def test_only_the_fields_of_built_in_plugins_are_checked(plugin, problem):
+    warnings = parse_conf(json.dumps({"name": "n", "plugins": [plugin]}), "n.conflist").warnings
+    assert [problem in each for each in warnings] == ([True] if problem else [])
