@@ -9,7 +9,7 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.linux.core.route_messages import parse_route, rule_omission
+from podwire.emulator.host.linux.core.route_messages import Omission, parse_route, rule_omission
 from podwire.emulator.host.linux.netlink import delete_dumped_route, dump_routes, dump_rules
 from podwire.emulator.net.addr import needs_scope
 from podwire.emulator.net.topology import NIC
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from podwire.emulator.host.linux.core.route_messages import Omission
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.netns import NetNs
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
 _NOTIFICATION_SIZE: Final = 65536
 # The causes of omissions that are logged for a namespace; each routing table counts as one.
 MAX_LOGGED_CAUSES: Final = 32
+_SAME_METRIC: Final = "is ignored until the first is deleted; give it another metric"
 
 
 class RouteImport:
@@ -80,10 +80,15 @@ class RouteImport:
         for message in dump_routes(self._dumps):
             route, omission = parse_route(message, self._names)
             self._log_once(omission)
-            if route is not None and (key := (route.dst, route.metric)) not in self._messages:
-                self._messages[key] = message
-                if message != before.get(key) or key not in self.installed:
-                    self._install(self.rewrite(self._with_device(route)))
+            if route is None:
+                continue
+            key = (route.dst, route.metric)
+            if key in self._messages:
+                self._log_once(Omission(f"second route to {route.dst}", _SAME_METRIC))
+                continue
+            self._messages[key] = message
+            if message != before.get(key) or key not in self.installed:
+                self._install(self.rewrite(self._with_device(route)))
         for key in self.installed.keys() - self._messages.keys():
             with contextlib.suppress(UsageError):  # it went with its device
                 self._ns.route_del(self.installed.pop(key))

@@ -91,6 +91,16 @@ async def test_routes_that_are_not_imported_are_logged_once_for_each_cause(pod, 
         assert warning in caplog.text
 
 
+async def test_an_appended_route_is_logged(pod, caplog):
+    first = await pod.add("10.7.0.0/24", "via 10.2.1.1")
+    await pod.ip("route append 10.7.0.0/24 via 10.2.1.2")
+    await pod.add("10.9.0.0/24", "dev eth0")
+
+    assert [*pod.routes("10.7.0.0/24")] == [first]
+    [warning] = caplog.messages
+    assert "second route to 10.7.0.0/24 is ignored" in warning
+
+
 async def test_a_route_with_tos_does_not_hide_the_one_for_all_traffic(pod):
     await pod.ip("route add 10.7.0.0/24 tos 0x10 via 10.2.1.1")
     assert (await pod.add("10.7.0.0/24", "dev eth0")).gateway is None
