@@ -53,7 +53,9 @@ async def test_each_stuck_pod_gets_a_note_with_its_reason(podwire_cluster: Clust
     await sh(cluster, "node-0", "kubectl delete pod held attached --wait=false")
     await asyncio.sleep(10)
     await install_plugin(cluster, "[ $CNI_COMMAND = ADD ] && sleep 9999")
-    await cluster.apply(server("hanging", "node-1"))
+    # Its hook never starts, so the note must not blame it.
+    lifecycle = {"postStart": {"exec": {"command": ["true"]}}}
+    await cluster.apply(server("hanging", "node-1", lifecycle=lifecycle))
     await asyncio.sleep(30)
 
     assert await cluster.diagnose() == []
@@ -70,6 +72,28 @@ async def test_each_stuck_pod_gets_a_note_with_its_reason(podwire_cluster: Clust
     for name, reason in reasons.items():
         assert reason in causes[name]
     assert f"Note: {causes['web']}" in (await sections(cluster))["causes"]
+
+
+async def test_a_running_post_start_hook_is_named(podwire_cluster: Cluster) -> None:
+    def hooked(name: str, seconds: int) -> dict[str, Any]:
+        lifecycle = {"postStart": {"exec": {"command": ["sleep", str(seconds)]}}}
+        command = ["sleep", "9999"]
+        return {"name": name, "image": "busybox", "command": command, "lifecycle": lifecycle}
+
+    alone, second, initialized, sidecar = map(server, ("alone", "second", "initialized", "sidecar"))
+    slow = hooked("slow", 9999)
+    alone["spec"]["containers"] = initialized["spec"]["containers"] = [slow]
+    second["spec"]["containers"] = [hooked("quick", 1), slow, hooked("later", 1)]
+    initialized["spec"]["initContainers"] = [{"name": "a", "image": "busybox", "command": ["true"]}]
+    sidecar["spec"]["initContainers"] = [slow | {"restartPolicy": "Always"}]
+    await podwire_cluster.apply([alone, second, initialized, sidecar])
+
+    for delay_s, kind in ((30, "pod-unready"), (120, "pod-stuck")):
+        await asyncio.sleep(delay_s)
+        findings = await checked_diagnosis(podwire_cluster)
+        assert [each.kind for each in findings] == [kind] * 4
+        for finding in findings:
+            assert "waiting for its container slow to complete its postStart hook" in finding.cause
 
 
 async def test_the_map_shows_a_note_until_the_pod_is_ready(podwire_cluster: Cluster) -> None:

@@ -13,6 +13,7 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.diagnosis.core.model.evidence import has_lost_sandbox
 from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind
+from podwire.emulator.diagnosis.core.services.activity import activity_of
 from podwire.emulator.diagnosis.core.services.containers import (
     PodProblem,
     container_problems,
@@ -29,7 +30,7 @@ from podwire.emulator.diagnosis.core.views.objects import (
     machine_of,
     subject,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import created_at, is_deleting, key_of, parse_time
 from podwire.emulator.net.faults import ProcessFault
 
@@ -68,6 +69,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
         or _injected_fault(pod, evidence)
         or _container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
+        or _running_hook(pod, node, evidence)
         or _closed_readiness_gate(pod)
         or _still_starting(pod)
     )
@@ -278,6 +280,34 @@ def _sandbox_failure(pod: Object, node: str, message: str) -> PodProblem:
         FindingKind.POD_SANDBOX,
         f"cannot get a network sandbox on {node}: {quoted(message, MAX_SANDBOX_ERROR)}",
         f"Correct the error, which is shown in full by: {kubectl('describe', pod, 'pod')}",
+    )
+
+
+def _running_hook(pod: Object, node: str, evidence: Evidence) -> PodProblem | None:
+    """Explain a pod that waits for the postStart hook of a container.
+
+    The kubelet starts containers in order, and updates the status only after all their hooks.  The
+    node reports a container's activity after its own hook, so the first one without any is next.
+    """
+    specs = [*items(pod, "spec", "initContainers"), *items(pod, "spec", "containers")]
+    waiting = {each["name"] for each in container_statuses(pod) if dig(each, "state", "waiting")}
+    pending = (
+        spec
+        for spec in specs
+        if spec["name"] in waiting and activity_of(pod, spec["name"], evidence) is None
+    )
+    spec: Object = next(pending, {})
+    if not dig(spec, "lifecycle", "postStart") or not _has_started_container(pod, node, evidence):
+        return None
+    predicate = f"is waiting for its container {spec['name']} to complete its postStart hook"
+    return _still_starting(pod)._replace(predicate=predicate)
+
+
+def _has_started_container(pod: Object, node: str, evidence: Evidence) -> bool:
+    """Return whether the node has started a container of a pod, which then has a resolver."""
+    return any(
+        resolver["namespace"] == namespace_of(pod) and name_of(pod) in resolver["pods"]
+        for resolver in items(evidence.nodes.get(node), "resolvers")
     )
 
 
