@@ -118,8 +118,8 @@ class ClusterFaults(ClusterObjects):
         the API's objects and the state of kernels and daemons.  The list is empty for a healthy
         cluster.  With ``notes``, it also has the unusual but valid states, which have ``is_note``.
         These include every pod that has been unready or overdue for deletion for 20 s without a
-        finding.  With ``strict_probes``, a new container's failing probe is a finding immediately,
-        instead of after two minutes.
+        finding, except a deleted pod within its grace period.  With ``strict_probes``, a new
+        container's failing probe is a finding immediately, instead of after two minutes.
         """
         machines = self._machines
         findings, _ = await lasting_findings.settled_findings(
