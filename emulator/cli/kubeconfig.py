@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import TYPE_CHECKING, Final
 
@@ -10,6 +11,7 @@ import yaml
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
+from podwire.emulator.cluster.state.contents import client_kubeconfigs
 from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
 if TYPE_CHECKING:
@@ -35,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
     if args.server is not None and not args.raw:
         raise UsageError("--server requires --raw; the kubeconfig file is never changed")
     if not args.raw:
-        print(path)
+        print(client_kubeconfigs(path.parent, str(path), os.environ)[-1])
         return 0
     if args.server is not None and not _URL.fullmatch(args.server):
         raise UsageError(f"--server must have the form https://HOST:PORT, got {args.server!r}")

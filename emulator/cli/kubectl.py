@@ -16,12 +16,7 @@ from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status, lost_machines
-from podwire.emulator.cluster.state.contents import (
-    ATTACHED,
-    ATTACHED_RUN,
-    ATTACHED_VARIABLE,
-    children_kubeconfig,
-)
+from podwire.emulator.cluster.state.contents import ATTACHED, ATTACHED_RUN
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 
@@ -139,20 +134,11 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
         print(f"podwire: warning: {lost}; its pods are unreachable", file=sys.stderr)
     _warn_about_other_cluster(name, Path(status["kubeconfig"]), is_named=args.is_named)
     variables = client_environment(status, os.environ)
-    attached = Path(status["directory"], ATTACHED)
-    return variables | {"KUBECONFIG": _kubeconfig(status["kubeconfig"], attached)}
-
-
-def _kubeconfig(own: str, attached: Path) -> str:
-    """Return the cluster's ``own`` kubeconfig, or that of the attached test that runs kubectl."""
-    given = Path(os.environ.get("KUBECONFIG", ""))
-    if given.parent.parent == attached and given.parent.name.startswith(ATTACHED_RUN):
-        return str(given)
-    for token in os.environ.get(ATTACHED_VARIABLE, "").split():
-        path = children_kubeconfig(attached, token)
-        if os.path.isfile(path) and not path.is_symlink():
-            return f"{path}{os.pathsep}{own}"
-    return own
+    # An attached test's ``cluster.kubeconfig`` selects the same cluster, and records its objects.
+    run = Path(os.environ.get("KUBECONFIG", "")).parent
+    if run.parent == Path(status["directory"], ATTACHED) and run.name.startswith(ATTACHED_RUN):
+        del variables["KUBECONFIG"]
+    return variables
 
 
 def _warn_about_other_cluster(name: str, kubeconfig: Path, *, is_named: bool) -> None:

@@ -13,6 +13,7 @@ from podwire.emulator.cluster.spec.names import RUN
 from podwire.emulator.host.oci.node_images import NODE_IMAGES
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
 PKI: Final = "pki"
@@ -114,9 +115,23 @@ def has_attached_runs(directory: Path) -> bool:
     return any((directory / ATTACHED).glob(f"{ATTACHED_RUN}*"))
 
 
-def children_kubeconfig(attached: Path, token: str) -> Path:
+def children_kubeconfig(attached: Path, token: str, *, is_complete: bool) -> Path:
     """Return the file that overrides the cluster's kubeconfig for a test's child processes."""
-    return attached / f"{ATTACHED_CHILDREN}{token}" / "cluster.kubeconfig"
+    name = "cluster.kubeconfig" if is_complete else "partial.kubeconfig"
+    return attached / f"{ATTACHED_CHILDREN}{token}" / name
+
+
+def client_kubeconfigs(directory: Path, own: str, environ: Mapping[str, str]) -> list[str]:
+    """Return the files with which a process reaches a cluster; the last one also works alone.
+
+    That is the cluster's ``own`` kubeconfig, except in the child processes of an attached test.
+    """
+    for token in environ.get(ATTACHED_VARIABLE, "").split():
+        for is_complete in (False, True):
+            path = children_kubeconfig(directory / ATTACHED, token, is_complete=is_complete)
+            if os.path.isfile(path) and not path.is_symlink():
+                return [str(path)] if is_complete else [str(path), own]
+    return [own]
 
 
 def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:

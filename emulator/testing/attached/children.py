@@ -92,7 +92,7 @@ class _Entrance:
         self._proxy = Proxy(name, config, directory, recorder)
         self._lock = os.open(directory, os.O_RDONLY)
         flock(self._lock, LOCK_EX)
-        self.redirect([str(own)])  # for 'podwire kubectl'
+        self.redirect([str(own)])  # for ``client_kubeconfigs``
 
     def redirect(self, files: Sequence[str]) -> tuple[Path, bool] | None:
         """Write the kubeconfig that overrides ``files``, and return it and whether it is complete.
@@ -107,7 +107,9 @@ class _Entrance:
             return None
         path = self._directory / _INHERITED
         if [*map(os.path.realpath, files)] == [os.path.realpath(self._own)]:
-            path = children_kubeconfig(self._directory.parent, _token())
+            path = children_kubeconfig(
+                self._directory.parent, _token(), is_complete=found.is_complete
+            )
         text = json.dumps(found.document, default=str).encode()
         # Otherwise, the test's changes with 'kubectl config' stay.
         if self._written.get(path) != text:
@@ -178,7 +180,7 @@ def include_children(name: str, config: KubeConfig, own: Path, ledger: Ledger) -
     process, ledgers = _process(os.getpid()), ledger.path.parent
     with process.lock, report_unwritable(ledgers):
         if ledgers not in process.entrances:
-            directory = children_kubeconfig(ledgers, process.token).parent
+            directory = children_kubeconfig(ledgers, process.token, is_complete=True).parent
             process.entrances[ledgers] = _Entrance(name, config, own, directory)
         process.entrances[ledgers].ledgers.append(ledger)
         process.update_environment()
