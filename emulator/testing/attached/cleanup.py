@@ -173,7 +173,7 @@ class _Step:
         """Undo an entry, and erase it unless a later attempt can succeed."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                if await self._undo(item.entry):
+                if await self._undo(item):
                     self._report_removed(item)
         except removal.KeptError as error:
             self._report_kept(item.entry, str(error))
@@ -203,8 +203,9 @@ class _Step:
             reason += "; the next attached run will try again"
         self._outcome.problems.append(f"could not remove {describe(item.entry)}: {reason}")
 
-    async def _undo(self, entry: Entry) -> bool:
+    async def _undo(self, item: _Item) -> bool:
         """Return whether anything was left to undo."""
+        entry = item.entry
         match entry:
             case StoredFaults() | FailedMachine():
                 is_left = bool(faults_left_by(self._status, entry))
@@ -219,7 +220,8 @@ class _Step:
                 check_api_server(self._status, writes=True)
                 return await removal.restore(self._client, entry)
             case Created():
-                return await removal.remove(self._client, entry, self._kept)
+                of_children = item.ledger.created_by_children
+                return await removal.remove(self._client, entry, self._kept, of_children)
 
     async def _restore_setting(self, entry: KernelSetting) -> bool:
         for machine in machines_of(self._status):

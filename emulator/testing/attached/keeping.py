@@ -26,7 +26,7 @@ from podwire.emulator.kube.client.meta import created_at, is_deleting, uid_of
 from podwire.emulator.testing.attached import writers
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.changes.records import ObjectChange
@@ -104,6 +104,25 @@ def doubts_about(candidates: Sequence[Candidate], others: Iterable[Object]) -> d
             if _selects(service, each.obj) and created_at(service) >= created_at(each.obj):
                 doubts[uid_of(each.obj)] = f"service/{name_of(service)} selects it"
     return doubts
+
+
+def work_of_children(objects: Sequence[Object], created: Mapping[str, writers.Writes]) -> set[str]:
+    """Return the UIDs of the objects that only a test's child processes have worked on.
+
+    ``created`` has their writes to the objects that they have created, by UID.
+    """
+    own = [
+        obj
+        for obj in objects
+        if uid_of(obj) in created and not writers.is_changed_by_hand(obj, created[uid_of(obj)])
+    ]
+    claims = [
+        claim
+        for claim in objects
+        if claim["kind"] == CLAIM and not writers.is_written_by_hand(claim)
+        if any(is_claim_of(obj, claim) and created_at(claim) >= created_at(obj) for obj in own)
+    ]
+    return {*map(uid_of, (*own, *claims))}
 
 
 def is_changed_only_by_pods(obj: Object, journal: Iterable[ObjectChange]) -> bool:

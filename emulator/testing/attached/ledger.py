@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.testing.attached.entries import Entry
+    from podwire.emulator.testing.attached.writers import Writes
 
 MAX_ENTRIES: Final = 50_000
 # Another run's cleanup may wait for a node to restart, and then for its objects to disappear.
@@ -41,8 +42,9 @@ class Ledger:
         self.path = path
         self.run = path.name.removeprefix(ATTACHED_RUN)
         self.entries: dict[str, Entry] = {}
-        # The UIDs of what the test's child processes have created; only the live run knows them.
-        self.created_by_children: set[str] = set()
+        # What the test's child processes have created, by UID, with their writes to it.  Only the
+        # live run knows them.
+        self.created_by_children: dict[str, Writes] = {}
         self._lock: int | None = None
 
     @classmethod
@@ -97,10 +99,10 @@ class Ledger:
         if self.entries.pop(key, None) is not None:
             outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
 
-    def note_created_by_child(self, uid: str) -> None:
-        """Record that an object, which stays, is no reason to keep the run's objects."""
+    def note_created_by_child(self, uid: str, writes: Writes) -> None:
+        """Record that an object is no reason to keep the run's objects."""
         if len(self.created_by_children) < MAX_ENTRIES:
-            self.created_by_children.add(uid)
+            self.created_by_children[uid] = writes
 
     def note_detached(self) -> None:
         """Record that the run was not killed."""

@@ -17,7 +17,7 @@ from podwire.emulator.testing.attached.ledger import exclusive_turn
 from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.removal import contents_of
 from podwire.emulator.testing.attached.requests import metadata_in, with_field_manager, write_of
-from podwire.emulator.testing.attached.writers import is_written_by_hand
+from podwire.emulator.testing.attached.writers import is_written_by_hand, with_write, writes_between
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -109,6 +109,9 @@ class Recorder:
         known = self._ledger.entries.get(uid_of(before))
         if versions and isinstance(known, Created):
             self._ledger.write(known.followed_by(before, versions[0]), known.uid)
+        of_children, uid = self._ledger.created_by_children, uid_of(before)
+        if versions and uid in of_children:
+            of_children[uid] = with_write(of_children[uid], before, versions[0])
 
     async def _reserve(self, write: Write) -> list[Object]:
         """Read somebody else's object again, and keep other runs from deleting it."""
@@ -202,7 +205,8 @@ class ChildRecorder:
             if response.status == 200 and before:
                 await Recorder(ledger, self._reader).note_own_write(write, before[0], response)
             elif response.status == 201 and "uid" in (metadata := metadata_in(response.body)):
-                ledger.note_created_by_child(metadata["uid"])
+                writes = writes_between({}, json.loads(response.body))
+                ledger.note_created_by_child(metadata["uid"], writes)
         return response
 
 

@@ -14,7 +14,7 @@ from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.net.faults import Target
 from podwire.emulator.testing.attached.entries import DEFINITIONS, NAMESPACES, editable
-from podwire.emulator.testing.attached.keeping import is_claim_of, owners_of
+from podwire.emulator.testing.attached.keeping import is_claim_of, owners_of, work_of_children
 from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.writers import is_written_by_hand, with_applied_values
 from podwire.emulator.testing.finalizers import is_built_in
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.attached.entries import Created, Edited
+    from podwire.emulator.testing.attached.writers import Writes
 
 POLL_S: Final = 0.05
 # How long controllers get to remove their finalizers; a test's controller has ended with it.
@@ -62,10 +63,14 @@ async def restore(client: RestClient, entry: Edited) -> bool:
     return False
 
 
-async def remove(client: RestClient, entry: Created, kept: Mapping[str, str]) -> bool:
+async def remove(
+    client: RestClient, entry: Created, kept: Mapping[str, str], of_children: Mapping[str, Writes]
+) -> bool:
     """Delete a run's object and its pods, and wait until their names are free.
 
-    ``kept`` has the reasons why objects must stay, by UID.  Return whether the object existed.
+    ``kept`` has the reasons why objects must stay, by UID.  What the test's child processes have
+    created, ``of_children``, goes with its namespace or definition.  Return whether the object
+    existed.
     """
     obj = entry.find(await read(client, entry.collection, entry.name))
     if obj is None:
@@ -73,9 +78,11 @@ async def remove(client: RestClient, entry: Created, kept: Mapping[str, str]) ->
         return False
     if uid_of(obj) in kept:
         raise KeptError(kept[uid_of(obj)])
-    for name, other in [] if is_deleting(obj) else await contents_of(client, entry):
+    contents = [] if is_deleting(obj) else await contents_of(client, entry)
+    of_test = work_of_children([other for _, other in contents], of_children)
+    for name, other in contents:
         is_automatic = _AUTOMATIC.fullmatch(name) and not is_written_by_hand(other)
-        if not (owners_of(other) or is_automatic):
+        if not (owners_of(other) or is_automatic or uid_of(other) in of_test):
             raise KeptError(f"that would delete {name}, which does not belong to the run")
     await _delete(client, entry.collection, obj)
     for claim in await claims_of(client, obj):

@@ -327,6 +327,42 @@ def test_plain_kubectl_is_not_restricted_and_other_terminals_stay_protected(
     user.kubectl("delete", "configmap/adopted", "service/exposed")
 
 
+@pytest.mark.parametrize(
+    "script",
+    [
+        'unset KUBECONFIG; eval "$("$@" env)"; file=$KUBECONFIG',
+        'file=$("$@" kubeconfig)',
+    ],
+    ids=["env", "kubeconfig"],
+)
+def test_a_kubeconfig_that_a_child_looks_up_is_the_tests(
+    user: User, script: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PODWIRE_CLUSTER", user.name)
+    script += '; test -f "$file" && kubectl --kubeconfig "$file" label configmap/labeled by=test'
+    with SyncCluster.attach(user.name) as cluster:
+        cluster.apply(config_map("labeled", a="1"))
+        run_as_child("sh", "-c", script, "sh", sys.executable, "-m", "podwire")
+    assert "configmaps/labeled" not in user.objects()
+
+
+@pytest.mark.parametrize("work", ["", "create configmap mine", "label configmap/c by=user"])
+def test_only_the_users_work_keeps_a_namespace(
+    user: User, work: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KUBECONFIG", user.env["KUBECONFIG"])
+    kept = pytest.warns(RuntimeWarning, match="that would delete configmaps/")
+    with kept if work else contextlib.nullcontext(), SyncCluster.attach(user.name) as cluster:
+        cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "filled"}})
+        run_as_child("kubectl", "-n", "filled", "create", "configmap", "c")
+        run_as_child("kubectl", "-n", "filled", "annotate", "configmap/c", "by=test")
+        if work:
+            user.kubectl("-n", "filled", *work.split())
+    # This fails if the namespace is missing, or exists, respectively.
+    user.kubectl("get" if work else "create", "namespace", "filled")
+    user.kubectl("delete", "namespace", "filled")
+
+
 def test_overlapping_runs_share_the_environment(
     user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
