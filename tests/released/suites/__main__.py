@@ -28,6 +28,13 @@ RELEASES: Final = {
 }
 LAST_RELEASE: Final = next(iter(RELEASES))
 EXPECTED_FAILURES: Final = Path(__file__).with_name("expected_failures.toml")
+STRICT_FILTERS: Final = (
+    "error",
+    # The releases' tests cause these themselves.
+    "ignore:Unknown pytest.mark.asyncio",
+    'ignore:The configuration option "asyncio_default_fixture_loop_scope" is unset',
+    "ignore:unclosed file:ResourceWarning:__main__",
+)
 
 
 def run_tests(
@@ -49,7 +56,7 @@ def run_tests(
         "PYTHONPATH": str(root / "examples/testing/databases"),
     }
     if warnings_are_errors:
-        env["PYTHONWARNINGS"] = "error"
+        env["PYTHONWARNINGS"] = ",".join(STRICT_FILTERS)
     command = (sys.executable, "-m", "pytest", "-p", "released_plugin", *arguments)
     return subprocess.run(command, cwd=root, env=env, check=False).returncode
 
