@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
   test-newest readme-examples gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
   rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
-  soak socket-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
+  soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
   docs docs-serve site generate screenshots terminal-picture animation \
   bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
@@ -323,6 +323,11 @@ routing-judge: setup ## Test gossip routing on generated graphs [SEEDS=0:1000]
 socket-judge: SEEDS ?= 0:200
 socket-judge: setup ## Compare the sockets of served code with Linux [SEEDS=0:200]
 	$(BIN)/python -m tests.generated.sockets --seeds $(SEEDS)
+
+# Each seed is a sample of the table of faults in which every pair of values occurs.
+fault-judge: SEEDS ?= 0:5
+fault-judge: setup ## Measure the effect of every fault from outside [SEEDS=0:5]
+	$(BIN)/python -m tests.generated.faults --seeds $(SEEDS) --jobs $(CPUS)
 
 # Overlapping faults on each pod network, in virtual time.
 soak: SEEDS ?= 0:25

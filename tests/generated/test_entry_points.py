@@ -15,6 +15,7 @@ from tests.generated.components.__main__ import Components
 from tests.generated.diagnosis.__main__ import Diagnosis
 from tests.generated.differential.__main__ import Differential
 from tests.generated.dumps.__main__ import Dumps
+from tests.generated.faults.__main__ import Faults
 from tests.generated.harness import parser_of
 from tests.generated.kubelet.__main__ import Kubelet
 from tests.generated.routing.__main__ import Routing
@@ -33,6 +34,7 @@ TARGETS: Final = {
     Diagnosis: "judge",
     Differential: "differential SCENARIOS=job",
     Dumps: "dump-judge",
+    Faults: "fault-judge",
     Routing: "routing-judge",
     Soak: "soak NETWORKS=weave",
     Sockets: "socket-judge",
