@@ -71,7 +71,13 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
     ``mtu`` is the real device's, if that is known; pods' MTU follows from it.  Larger packets would
     arrive only as fragments, which some networks drop.
     """
-    kernel = Kernel(config.name, clock=env.clock.monotonic, rng=env.rng, ipv6=bool(config.ip6))
+    kernel = Kernel(
+        config.name,
+        clock=env.clock.monotonic,
+        rng=env.rng,
+        ipv6=bool(config.ip6),
+        behavior=env.behavior,
+    )
     root = kernel.root
     root.sysctl.update(NEIGHBOUR_THRESHOLDS)
     if config.topology.is_routed:

@@ -62,7 +62,11 @@ class BoundaryStack:
         # The node's clients log unreachable servers themselves.
         self._relays = Relays(env.log, logging.DEBUG)
         self._kernel = Kernel(
-            "gateway", clock=env.clock.monotonic, rng=env.rng, ipv6=bool(config.ip6)
+            "gateway",
+            clock=env.clock.monotonic,
+            rng=env.rng,
+            ipv6=bool(config.ip6),
+            behavior=env.behavior,
         )
         root = self.root = self._kernel.root
         root.sysctl["net.ipv4.ip_forward"] = 1

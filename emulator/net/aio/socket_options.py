@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from podwire.emulator.base.behavior import behavior_of
 from podwire.emulator.base.errors import PeerError
 
 # The transports that apply options return themselves as this extra info, which TLS passes on.
@@ -64,4 +65,4 @@ DEFAULT_OPTIONS: Final = SocketOptions()
 
 def has_linux_sockets(loop: object) -> bool:
     """Return False in the run of a replay file that is older than ``BridgeTransport``."""
-    return getattr(loop, "linux_sockets", True)
+    return behavior_of(loop).linux_sockets

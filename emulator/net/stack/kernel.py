@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.behavior import CURRENT, Behavior
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import local_mac
 from podwire.emulator.net.stack.capture import CaptureHandle
@@ -65,6 +66,7 @@ class Kernel:
         clock: Callable[[], float],
         rng: random.Random,
         ipv6: bool = False,
+        behavior: Behavior = CURRENT,
     ) -> None:
         """``clock`` gives seconds (the loop's time).
 
@@ -76,6 +78,7 @@ class Kernel:
         self.hostname = hostname
         self.clock = clock
         self.rng = rng
+        self.behavior = behavior
         self.log = KernelLog(clock)
         self.on_work: Callable[[], None] = _nothing
         # Receives a table's name and a message whenever it has no room for an entry.

@@ -86,8 +86,6 @@ class RealTest:
         self.failure: Failure | None = None
         self.replayed: ReplayFile | None = None
         self.start_date: str | None = None
-        self.portable_order = True
-        self.linux_sockets = True
         self.cluster_seed = settings.seed
         self.limit_s: int | None = None
         # pytest's serialized report of the run that failed.

@@ -194,18 +194,15 @@ def _guessed_arguments(replay: Replay) -> Arguments:
 def _settings_of(test: VirtualTest, file: ReplayFile) -> Generator[None]:
     """Use the file's settings of the simulation, and its time limit unless the marker has one."""
     replay = file.replay
-    saved = test.cluster_seed, test.start_date, test.limit_s
-    switches = test.portable_order, test.linux_sockets
+    saved = test.cluster_seed, test.start_date, test.limit_s, test.behavior
     assert replay.seed is not None
     test.cluster_seed = replay.seed if replay.cluster_seed is None else replay.cluster_seed
     test.start_date = replay.start_date or test.start_date
-    test.portable_order = replay.portable_order
-    test.linux_sockets = replay.linux_sockets
+    test.behavior = replay.behavior
     test.limit_s = test.settings.options.get("time_limit", replay.time_limit)
     yield
     # After a failure, the report needs the values of the failed run.
-    test.cluster_seed, test.start_date, test.limit_s = saved
-    test.portable_order, test.linux_sockets = switches
+    test.cluster_seed, test.start_date, test.limit_s, test.behavior = saved
 
 
 def _raise_failure(test: VirtualTest, file: ReplayFile, found: Reproduction) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import pytest
 
+from podwire.emulator.base.behavior import Behavior
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.output_file import write_output_file
 from podwire.emulator.cluster.multihost.link.protocol import version as podwire_version
@@ -70,8 +71,6 @@ class RepeatedTest(Protocol):
     replayed: ReplayFile | None
     cluster_seed: int
     start_date: str | None
-    portable_order: bool
-    linux_sockets: bool
     limit_s: int | None
 
 
@@ -161,7 +160,8 @@ def plan_of(replay: Replay | None, settings: Settings) -> ChaosPlan:
         replay.steps,
         jitter_us=replay.jitter_us,
         setup_seed=replay.setup_seed,
-        callback_jitter=replay.callback_jitter,
+        # Only this switch affects a test in real time; see ``failing_served_pods``.
+        behavior=Behavior(callback_jitter=replay.behavior.callback_jitter),
     )
 
 
@@ -261,10 +261,8 @@ def replay_of_run(
         time_limit=None if test is None else test.limit_s,
         setup_seed=plan.setup_seed,
         jitter_us=plan.jitter_us,
-        callback_jitter=plan.callback_jitter,
+        behavior=plan.behavior,
         start_date=None if test is None else test.start_date,
-        portable_order=test is None or test.portable_order,
-        linux_sockets=test is None or test.linux_sockets,
         podwire=podwire_version(),
         failure=failure,
         chaos=plan.scopes[block].arguments if block < len(plan.scopes) else None,

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire.emulator.base.behavior import CURRENT
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.testing.event_loop import USE_ASYNCIO
@@ -54,11 +55,10 @@ class VirtualTest:
         self.limit_s: int | None = settings.options.get("time_limit")
         self.summary = ""
         self.plan = ChaosPlan()
-        # A replay file can replace the marker's seed and start date, and the order of tasks.
+        # A replay file can replace the marker's seed and start date, and the behavior.
         self.cluster_seed = settings.seed
         self.start_date: str | None = settings.options.get("start_date")
-        self.portable_order = True
-        self.linux_sockets = True
+        self.behavior = CURRENT
         # Whether runs start as those of a search do, and fail with the errors of served code.
         self.is_searched = settings.is_repeated
         self.on_schedule: ScheduleHook | None = None
@@ -127,12 +127,7 @@ class VirtualTest:
     def start(self) -> Generator[Simulation]:
         """Step 1: create the loop and start the cluster.  Both end with the block."""
         watch_date_today()
-        with Simulation(
-            self.cluster_seed,
-            self.start_date,
-            portable_order=self.portable_order,
-            linux_sockets=self.linux_sockets,
-        ) as simulation:
+        with Simulation(self.cluster_seed, self.start_date, behavior=self.behavior) as simulation:
             if self.cluster is None:
                 yield simulation
                 return
@@ -162,10 +157,10 @@ class VirtualTest:
             self.before_first_block()
             # Another series of numbers than before the block, even if the seeds are equal.
             seed = seeded_rng(plan.seed or 0, "block").getrandbits(31)
-            simulation.reseed(seed, plan.jitter_us, callback_jitter=plan.callback_jitter)
+            simulation.reseed(seed, plan.jitter_us)
 
         if plan.setup_seed is None:
-            simulation.reseed(plan.seed or 0, plan.jitter_us, callback_jitter=plan.callback_jitter)
+            simulation.reseed(plan.seed or 0, plan.jitter_us)
         else:
             simulation.reseed(plan.setup_seed)
             plan.before_first_block = begin_first_block

@@ -2,7 +2,7 @@
 
 The file is YAML::
 
-    version: 7
+    version: 8
     podwire: "0.6.0"
     test: "test_shop.py::test_payment"
     seed: 1866238003
@@ -23,9 +23,9 @@ The file is YAML::
 All earlier versions are still read.  Version 1 was a schedule with all other values in comments.
 Version 2 had neither ``setup_seed`` nor ``jitter_us``, whose absence has the meaning of that
 version.  Version 3 lacked ``podwire``, ``failure``, ``chaos``, ``pod_nodes`` and ``anchors``,
-which are then unknown.  Version 4 lacked ``start_date`` and ``callback_jitter``.  The latter is
-true by default, and false in all earlier versions, whose runs thus keep their timing.  The same
-holds for ``portable_order``, which version 5 lacked, and ``linux_sockets``, which version 6 lacked.
+which are then unknown.  Version 4 lacked ``start_date``.  Each version from 5 on has added a field
+of ``Behavior``, which is true by default, and false in all earlier versions, whose runs thus keep
+their results.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.files.textfile import read_text_file
@@ -56,7 +57,7 @@ from podwire.emulator.testing.start_date import normalized_date
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
-VERSION: Final = 7
+VERSION: Final = 8
 # The fields that have a single value, with their types.
 _FIELDS: Final = {
     "podwire": str,
@@ -68,8 +69,6 @@ _FIELDS: Final = {
     "jitter_us": int,
     "start_date": str,
 }
-# The changes of timing, each with the first version in which it is on by default.
-_SWITCHES: Final = {"callback_jitter": 5, "portable_order": 6, "linux_sockets": 7}
 # The fields that are mappings.
 _MAPPINGS: Final = ("failure", "chaos", "pod_nodes")
 _FAILURE_FIELDS: Final = {"type": str, "file": str, "line": int, "function": str, "code": str}
@@ -111,12 +110,8 @@ class Replay(NamedTuple):
     pod_nodes: tuple[tuple[str, str], ...] = ()
     # The date at which virtual time started, if the test chose one.
     start_date: str | None = None
-    # Whether the random delays of this run and of nearby ones include callbacks.
-    callback_jitter: bool = True
-    # Whether the order of the cluster's tasks is the same in every version of Python.
-    portable_order: bool = True
-    # Whether the sockets of served code close, fail and apply options as on Linux.
-    linux_sockets: bool = True
+    # The corrections that apply to this run and to nearby ones.
+    behavior: Behavior = CURRENT
 
     def text(self) -> str:
         """Return the contents of the file."""
@@ -125,7 +120,7 @@ class Replay(NamedTuple):
             value = getattr(self, name)
             if value is not None:
                 lines.append(f"{name}: {inline_yaml(value)}")
-        lines += [f"{name}: false" for name in _SWITCHES if not getattr(self, name)]
+        lines += [f"{name}: false" for name, is_on in self.behavior._asdict().items() if not is_on]
         if self.failure is not None:
             lines.append("failure:")
             for name, value in self.failure._asdict().items():
@@ -202,12 +197,13 @@ def read_replay(path: str) -> Replay:
         block_steps = _steps([*entries.values()], block=block_number - 1)
         for number, step in zip(entries, block_steps, strict=True):
             steps.append(step._replace(anchor=anchors.get(number)))
-    version = fields.get("version", 1)
+    defaults = behavior_of_format(fields.get("version", 1))
+    switches = {name: fields[name] for name in Behavior._fields if name in fields}
     values: dict[str, Any] = {name: fields.get(name) for name in _FIELDS}
-    values |= {name: fields.get(name, version >= first) for name, first in _SWITCHES.items()}
     return Replay(
         tuple(steps),
         **values,
+        behavior=defaults._replace(**switches),
         failure=_failure(fields["failure"]) if "failure" in fields else None,
         chaos=_arguments(fields["chaos"]) if "chaos" in fields else None,
         pod_nodes=_pod_nodes(fields.get("pod_nodes", {})),
@@ -226,7 +222,7 @@ def _check_keys(fields: dict[str, Any]) -> None:
             f"version: expected {VERSION}, got {fields['version']!r}; upgrade Podwire if a newer "
             "release wrote the file"
         )
-    _check_known(fields, ("version", *_FIELDS, *_SWITCHES, *_MAPPINGS, "faults", "anchors"))
+    _check_known(fields, ("version", *_FIELDS, *Behavior._fields, *_MAPPINGS, "faults", "anchors"))
     for name in _REQUIRED:
         if name not in fields:
             raise UsageError(f"the field {name!r} is missing")
@@ -234,7 +230,7 @@ def _check_keys(fields: dict[str, Any]) -> None:
 
 def _check_values(fields: dict[str, Any]) -> None:
     """Raise UsageError for a field of the wrong type, or out of its range."""
-    _check_types(fields, {**_FIELDS, **dict.fromkeys(_SWITCHES, bool)})
+    _check_types(fields, {**_FIELDS, **dict.fromkeys(Behavior._fields, bool)})
     if "start_date" in fields:
         normalized_date(fields["start_date"])
     for name in _MAPPINGS:

@@ -13,6 +13,7 @@ import traceback
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from podwire.emulator.base.behavior import CURRENT, Behavior
 from podwire.emulator.base.cpython.abandoned_threads import call_before_joining
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
@@ -54,14 +55,10 @@ class ThreadedLoop(SimLoop):
     threads: Threads
     descriptors: Descriptors
     _chosen_executor: ThreadPoolExecutor | None = None
-    # False for a replay file that was recorded in the order of its Python.
-    portable_order = True
-    # See ``has_linux_sockets``.
-    linux_sockets = True
 
     def uses_portable_order(self) -> bool:
         """Served code must behave as it does in production, with its version of Python."""
-        return self.portable_order and instance_on(self) is None
+        return self.behavior.portable_order and instance_on(self) is None
 
     def set_default_executor(self, executor: Executor) -> None:
         if not isinstance(executor, ThreadPoolExecutor):
@@ -93,8 +90,7 @@ class Simulation:
         seed: int,
         start_date: datetime.date | str | None = None,
         *,
-        portable_order: bool = True,
-        linux_sockets: bool = True,
+        behavior: Behavior = CURRENT,
     ) -> None:
         epoch_s = EPOCH_S if start_date is None else unix_time(start_date)
         with contextlib.ExitStack() as patches:
@@ -103,8 +99,7 @@ class Simulation:
                 patches.enter_context(module.PATCHES.installed())
             self.until_closed = patches.pop_all()
         self.loop = ThreadedLoop()
-        self.loop.portable_order = portable_order
-        self.loop.linux_sockets = linux_sockets
+        self.loop.behavior = behavior
         self.world = World(self.loop, seed, epoch_s)
         self.ticking_dates = TickingDates(self.world.clock)
         self.loop.after_advancing(self.ticking_dates.advance)
@@ -127,15 +122,13 @@ class Simulation:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def reseed(
-        self, seed: int, jitter_us: int | None = None, *, callback_jitter: bool = False
-    ) -> None:
+    def reseed(self, seed: int, jitter_us: int | None = None) -> None:
         """Derive all further randomness from ``seed``; see ``Jitter.set`` for the limit."""
         self.loop.jitter.set(jitter_us, seeded_rng(seed, "jitter"))
         if self._callback_jitter is not None:
             self._callback_jitter.close()
             self._callback_jitter = None
-        if jitter_us and callback_jitter:
+        if jitter_us and self.loop.behavior.callback_jitter:
             rng = seeded_rng(seed, "callbacks")
             self._callback_jitter = CallbackJitter(self.loop, jitter_us, rng)
         self.world.reseed(seed)

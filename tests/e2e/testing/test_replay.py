@@ -130,8 +130,10 @@ EDITED = """
     import pytest
 
     async def scenario(cluster, block):
-        assert not asyncio.get_running_loop().portable_order  # the files are older
-        assert not asyncio.get_running_loop().linux_sockets
+        assert not asyncio.get_running_loop().behavior.portable_order  # the files are older
+        assert not asyncio.get_running_loop().behavior.linux_sockets
+        assert not asyncio.get_running_loop().behavior.exact_faults
+        assert not cluster._chaos.behavior.exact_faults
         writes = []
 
         async def main():
@@ -192,6 +194,7 @@ def test_a_fault_follows_its_line_after_an_edit(tmp_path: Path) -> None:
     assert re.search(r'pod: "w", .*function: "main", .*index.*, hit: 2,', saved.read_text())
     assert "portable_order: false" in saved.read_text()
     assert "linux_sockets: false" in saved.read_text()
+    assert "exact_faults: false" in saved.read_text()
     assert "did not enter" in report_of("test_missing_block", out)
     assert "still fails" not in report_of("test_missing_block", out)
 

@@ -11,6 +11,7 @@ import time
 import pytest
 
 from podwire import Cluster
+from podwire.emulator.base.behavior import Behavior
 from podwire.emulator.testing.simulation.simulation import Simulation
 
 SERVER = ("server", 80)
@@ -81,7 +82,7 @@ def test_calls_wait_as_on_linux() -> None:
 @pytest.mark.slow
 def test_no_call_waits_with_an_older_replay_file() -> None:
     with (
-        Simulation(0, linux_sockets=False) as simulation,
+        Simulation(0, behavior=Behavior(linux_sockets=False)) as simulation,
         pytest.warns(Warning, match="SO_LINGER, which has no effect with this replay file"),
     ):
         delays = simulation.run(measure_in_a_pod())

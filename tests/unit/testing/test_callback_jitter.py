@@ -50,7 +50,8 @@ def test_equal_timeouts_race_except_in_older_files(simulation, tmp_path, jitter_
     file = tmp_path / "replay.yaml"
     file.write_text(f"{{version: {version}, seed: 1, jitter_us: {jitter_us}, faults: []}}")
     run_of(read_replay(str(file)), None).apply_to(plan := ChaosPlan())
-    simulation.reseed(plan.seed, plan.jitter_us, callback_jitter=plan.callback_jitter)
+    simulation.loop.behavior = plan.behavior
+    simulation.reseed(plan.seed, plan.jitter_us)
     assert simulation.run(loses_a_handover()) is races
 
 
@@ -68,7 +69,7 @@ def test_timers_keep_their_order_and_many_take_less_than_a_millisecond(simulatio
     async def main() -> None:
         await asyncio.gather(*(sleep(number, loop.time() + 0.005) for number in range(300)))
 
-    simulation.reseed(1, max(JITTERS_US), callback_jitter=True)
+    simulation.reseed(1, max(JITTERS_US))
     simulation.run(main())
     assert woken == called[::-1] == [*range(300)]
     assert 0 < starts[-1] - starts[0] < 0.001
@@ -83,5 +84,5 @@ def test_callbacks_do_not_make_a_fault_late(simulation) -> None:
         await asyncio.gather(*(asyncio.sleep(1) for _ in range(20)))
         assert times == [due]
 
-    simulation.reseed(1, max(JITTERS_US), callback_jitter=True)
+    simulation.reseed(1, max(JITTERS_US))
     simulation.run(main())

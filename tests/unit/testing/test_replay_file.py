@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire import UsageError
+from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
 from podwire.emulator.testing.schedule import read_timetable
 from podwire.emulator.testing.search.core.scope import Arguments
 from podwire.emulator.testing.search.core.steps import SECOND, Step
@@ -39,7 +40,7 @@ REPLAYS = st.builds(
     *[st.none()] * 5,
     st.just(()),
     st.none(),
-    *[st.just(False)] * 3,
+    st.just(behavior_of_format(1)),
 )
 # With characters that YAML treats as line breaks, or does not permit.
 TEXTS = st.text("a :#'\"\\\t\n\x00\x7f\x85\u2028\ufeffü😀", min_size=1)
@@ -48,16 +49,14 @@ ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig", "utf-16"])
 
 def version_1(replay: Replay) -> str:
     fields = {name: value for name, value in replay._asdict().items() if value is not None}
-    del fields["steps"], fields["pod_nodes"], fields["callback_jitter"], fields["portable_order"]
-    del fields["linux_sockets"]
+    del fields["steps"], fields["pod_nodes"], fields["behavior"]
     comments = "".join(f"# {name}: {json.dumps(value)}\n" for name, value in fields.items())
     return comments + schedule_text(replay.steps)
 
 
 def older(replay: Replay, version: int) -> str:
-    text = replay.text().replace("callback_jitter: false\n", "")
-    text = text.replace("portable_order: false\n", "").replace("linux_sockets: false\n", "")
-    return text.replace("version: 7", f"version: {version}", 1)
+    text = replay._replace(behavior=CURRENT).text()
+    return text.replace("version: 8", f"version: {version}", 1)
 
 
 def reformatted(replay: Replay) -> str:
@@ -79,7 +78,7 @@ def test_an_edited_file_names_the_same_run(tmp_path_factory, replay, write, seed
 
 
 @given(REPLAYS, st.none() | SEEDS, st.none() | st.integers(0, 300))
-def test_versions_2_to_6_keep_their_timing(tmp_path_factory, replay, setup_seed, jitter_us) -> None:
+def test_versions_2_to_4_keep_their_timing(tmp_path_factory, replay, setup_seed, jitter_us) -> None:
     file = tmp_path_factory.getbasetemp() / "versions.yaml"
     file.write_text(older(replay, 2))
     assert read_replay(str(file)) == replay
@@ -87,10 +86,33 @@ def test_versions_2_to_6_keep_their_timing(tmp_path_factory, replay, setup_seed,
     for version in (3, 4):
         file.write_text(older(newer, version))
         assert read_replay(str(file)) == newer
-    file.write_text(older(newer, 5))
-    assert read_replay(str(file)) == newer._replace(callback_jitter=True)
-    file.write_text(older(newer, 6))
-    assert read_replay(str(file)) == newer._replace(callback_jitter=True, portable_order=True)
+
+
+@pytest.mark.parametrize(
+    ("version", "switches"),
+    [
+        *[(version, []) for version in (1, 2, 3, 4)],
+        (5, ["callback_jitter"]),
+        (6, ["callback_jitter", "portable_order"]),
+        (7, ["callback_jitter", "portable_order", "linux_sockets"]),
+        (8, ["callback_jitter", "portable_order", "linux_sockets", "exact_faults"]),
+    ],
+)
+def test_a_rewritten_file_keeps_the_behavior_of_its_version(tmp_path, version, switches) -> None:
+    file = tmp_path / "replay.yaml"
+    written = Replay(STEPS, seed=1)
+    file.write_text(version_1(written) if version == 1 else older(written, version))
+    replay = read_replay(str(file))
+    assert [name for name, is_on in replay.behavior._asdict().items() if is_on] == switches
+    file.write_text(replay.text())
+    assert file.read_text().startswith("version: 8\n")
+    assert read_replay(str(file)) == replay
+
+
+def test_a_field_overrides_the_behavior_of_the_version(tmp_path) -> None:
+    file = tmp_path / "replay.yaml"
+    file.write_text("{version: 7, seed: 1, faults: [], exact_faults: true, linux_sockets: false}")
+    assert read_replay(str(file)).behavior == Behavior(linux_sockets=False)
 
 
 @given(REPLAYS, TEXTS, TEXTS, st.sampled_from([Replay.text, reformatted]))
@@ -98,9 +120,7 @@ def test_a_file_records_the_failure(tmp_path_factory, replay, code, name, write)
     recorded = replay._replace(
         podwire="1.0",
         start_date="2030-05-05T00:00:00+00:00",
-        callback_jitter=True,
-        portable_order=True,
-        linux_sockets=True,
+        behavior=CURRENT,
         failure=Failure("Outer.Error", name, 3, "<lambda>", code),
         chaos=Arguments(tuple(sorted(("no", name or "a"))), max_duration=90.5, control_plane=True),
         pod_nodes=(("web", "node-1"),),
@@ -153,7 +173,8 @@ def test_a_file_with_several_blocks_is_no_schedule() -> None:
         ("{version: 5, seed: 1, faults: [], callback_jitter: 1}", "expected true or false"),
         ("{version: 5, seed: 1, faults: [], start_date: soon}", "start_date: expected a date"),
         ("{version: 6, seed: 1, faults: [], portable_order: 1}", "expected true or false"),
-        ("{version: 8, seed: 1, faults: []}", "upgrade Podwire"),
+        ("{version: 8, seed: 1, faults: [], exact_faults: 1}", "expected true or false"),
+        ("{version: 9, seed: 1, faults: []}", "upgrade Podwire"),
         ("{version: 4, seed: 1, faults: [], failure: x}", "failure: expected a mapping"),
         ("{version: 4, seed: 1, faults: [], failure: {}}", "'type' is missing"),
         ("{version: 4, seed: 1, faults: [], failure: {typ: x}}", "failure: unknown field 'typ'"),
