@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.base.errors import UsageError
@@ -82,8 +82,23 @@ def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
         endpoints,
         access,
         args.server,
-        topology_of(args, text),
+        _shared_topology(topology_of(args, text)),
     )
+
+
+def _shared_topology(fields: dict[str, Any] | None) -> dict[str, Any] | None:
+    """Print the warning about unused measurements, and remove it from the topology's text.
+
+    Components compare these texts, also with those of earlier releases, which have no such comment.
+    """
+    if fields is None or not isinstance(fields.get("text"), str):
+        return fields
+    from podwire.emulator.net.graphs.file_format import split_unused
+
+    unused, text = split_unused(fields["text"])
+    if unused:
+        print(f"podwire: warning: topology: {unused}", file=sys.stderr, flush=True)
+    return {**fields, "text": text}
 
 
 def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterPlan:

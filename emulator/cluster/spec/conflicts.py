@@ -59,8 +59,18 @@ def check_conflicts(spec: ClusterSpec) -> None:
 
 def spec_warnings(spec: ClusterSpec) -> list[str]:
     """Describe the settings that are accepted, but may not do what the user expects."""
-    found = _pool_overlap(spec), ignored_costs(spec.network, spec.graph), one_way_links(spec.graph)
+    found = (
+        _pool_overlap(spec),
+        unused_measurements(spec.graph),
+        ignored_costs(spec.network, spec.graph),
+        one_way_links(spec.graph),
+    )
     return [*filter(None, found)]
+
+
+def unused_measurements(graph: Graph | None, where: str = "topology") -> str:
+    """Return a warning if the graph's file has measurements that have no effect, or ""."""
+    return f"{where}: {graph.unused}" if graph is not None and graph.unused else ""
 
 
 def one_way_links(graph: Graph | None) -> str:

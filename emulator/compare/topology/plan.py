@@ -11,7 +11,11 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.cluster.spec.conflicts import ignored_costs, one_way_links
+from podwire.emulator.cluster.spec.conflicts import (
+    ignored_costs,
+    one_way_links,
+    unused_measurements,
+)
 from podwire.emulator.cluster.spec.topology_field import BY_DISTANCE, read_graph_file
 from podwire.emulator.compare.options import check_run_count
 from podwire.emulator.compare.topology.core.results import Condition
@@ -130,11 +134,12 @@ def _check_schedules(jobs: Sequence[Job]) -> None:
 
 
 def graph_warnings(jobs: Sequence[Job]) -> list[str]:
-    """Return the warnings about one-way links, and about networks that ignore links' costs."""
+    """Return the warnings about one-way links, and about costs and measurements without effect."""
     graphs = {
         (job.condition.network, job.condition.fields): job.graph for job in jobs if job.graph.costs
     }
     found = [ignored_costs(find(*variant).network, graph) for variant, graph in graphs.items()]
+    found += [unused_measurements(job.graph, printable(job.topology_file)) for job in jobs]
     found += [one_way_links(job.graph) for job in jobs]
     return [*dict.fromkeys(filter(None, found))]
 

@@ -2,7 +2,8 @@
 
 Each line has the two ends of a two-way link, and optionally a weight, which is the link's cost.
 Blanks, tabs, commas or semicolons separate them.  A header such as ``Source,Target`` selects the
-columns by name, and text above it is skipped.  As in GML, parallel edges are one link.
+columns by name, and text above it is skipped.  As in GML, parallel edges are one link.  Other
+columns and attributes have no effect; see ``unused_measurements.py``.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ from podwire.emulator.net.graphs.graph import (
     link_between,
 )
 from podwire.emulator.net.graphs.node_names import node_names
+from podwire.emulator.net.graphs.unused_measurements import describe_unused
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.net.graphs.graph import Pair
 
@@ -44,16 +46,26 @@ _ONE_WAY_SIGN: Final = re.compile(r"[-=]*>|<[-=]*|[←→]")
 _COMMENT: Final = re.compile(r"^\s*[#%].*|\s#\s.*|^sep=.$")
 # An entry of the dict that networkx appends by default, as in "a b {'weight': 3}".
 _ATTRIBUTE: Final = re.compile(r"""['"](\w+)['"]: *([^,}]*)""")
+# Also an entry that cannot have an effect, such as one with blanks in its name, or a nested one.
+# The value may be a string, the start of a list, or a number in a call such as "np.float64(1.5)".
+_ANY_ATTRIBUTE: Final = re.compile(
+    r"""(?P<name>'[^']*'|"[^"]*"|\b\w+) *[:=] *(?:[\w.]*[(\[])*"""
+    r"""(?P<value>'[^']*'|"[^"]*"|[^,{})\]]*)"""
+)
 
 
 class _Row(NamedTuple):
     cells: list[str]
     attributes: dict[str, str]
+    # The names and values of all entries of the dict.
+    entries: list[tuple[str, str]]
 
 
 class _Edge(NamedTuple):
     ends: tuple[str, str]
     cost: int
+    # The names and values of its other columns and attributes.
+    unused: list[tuple[str, str]]
 
 
 def parse_edge_list(text: str, file_name: str) -> Graph:
@@ -68,7 +80,7 @@ def parse_edge_list(text: str, file_name: str) -> Graph:
             if (row := _row(line, separator)).cells:
                 rows[number] = row
         header_line = next((at for at, row in rows.items() if _is_header(row)), 0)
-        header = [cell.lower() for cell in rows[header_line].cells] if header_line else []
+        header = rows[header_line].cells if header_line else []
         for number, row in rows.items():
             if number > header_line and not _is_header(row):
                 edges.append(_edge(row, header))
@@ -101,7 +113,11 @@ def _row(line: str, separator: str) -> _Row:
         text, separator = text.replace("\t", " "), " "
     found = next(csv.reader([text], delimiter=separator, skipinitialspace=True))
     cells = [" ".join(cell.split()) for cell in found]
-    return _Row(cells if any(cells) else [], dict(_ATTRIBUTE.findall(attributes)))
+    entries = [
+        (name.strip("'\""), value.strip("'\" "))
+        for name, value in _ANY_ATTRIBUTE.findall(attributes)
+    ]
+    return _Row(cells if any(cells) else [], dict(_ATTRIBUTE.findall(attributes)), entries)
 
 
 def _is_header(row: _Row) -> bool:
@@ -111,7 +127,7 @@ def _is_header(row: _Row) -> bool:
 
 def _edge(row: _Row, header: Sequence[str]) -> _Edge:
     cells = row.cells if header else _without_sign([*filter(None, row.cells)])
-    columns = header or ("source", "target", "cost")
+    columns = [name.lower() for name in header] or ("source", "target", "cost")
     values = row.attributes | dict(zip(columns, cells, strict=False))
 
     def value_of(names: Sequence[str]) -> str:
@@ -128,7 +144,19 @@ def _edge(row: _Row, header: Sequence[str]) -> _Edge:
             "an edge list cannot set loss or latency; remove them, or begin the file with "
             "'nodes COUNT' and write 'link 0 1 latency=20ms'"
         )
-    return _Edge(ends, _cost(value_of(_COSTS)))
+    cost = value_of(_COSTS)
+    return _Edge(ends, _cost(cost), [*_unused(header or columns, cells, row, cost)])
+
+
+def _unused(
+    columns: Sequence[str], cells: Sequence[str], row: _Row, cost: str
+) -> Iterator[tuple[str, str]]:
+    """Yield the names and values of an edge's cells and attributes, except for its cost."""
+    # pandas and R save their row numbers in a first column without a name.
+    names = [name or (f"column {at}" if at > 1 else "row") for at, name in enumerate(columns, 1)]
+    for name, value in [*zip(names, cells, strict=False), *row.entries]:
+        if name.lower() not in _COSTS or value != cost:
+            yield name, value
 
 
 def _without_sign(cells: list[str]) -> list[str]:
@@ -183,7 +211,7 @@ def _graph(edges: Sequence[_Edge]) -> Graph:
         labels.sort(key=int)
     numbers = {label: number for number, label in enumerate(labels)}
     costs: dict[Pair, int] = {}
-    for (one, other), cost in edges:
+    for (one, other), cost, _ in edges:
         link = link_between(numbers[one], numbers[other])
         if one != other and costs.setdefault(link, cost) != cost:
             raise UsageError(
@@ -195,4 +223,7 @@ def _graph(edges: Sequence[_Edge]) -> Graph:
         raise UsageError("no edge connects two different nodes")
     directions = {*costs, *((other, one) for one, other in costs)}
     declared = {link: cost for link, cost in costs.items() if cost != DEFAULT_COST}
-    return replace(Graph.of_directions(node_names(labels), directions), costs=declared)
+    unused = describe_unused(each for edge in edges for each in edge.unused)
+    return replace(
+        Graph.of_directions(node_names(labels), directions), costs=declared, unused=unused
+    )

@@ -1,7 +1,7 @@
 """Parses GML and GraphML, the formats of the Internet Topology Zoo, with networkx.
 
 Only nodes, their labels and edges count, and coordinates on request.  Parallel edges are one link,
-and loops are omitted.
+and loops are omitted.  The attributes of edges have no effect; see ``unused_measurements.py``.
 
 A node without a label takes its attribute ``name``, or else GraphML's ``id``.  Without any usable
 name, it is ``node-N``, by its position from 0.
@@ -30,10 +30,12 @@ from podwire.emulator.net.graphs.file_format import (
     parse_topology,
 )
 from podwire.emulator.net.graphs.geography import latencies_s
-from podwire.emulator.net.graphs.graph import Graph, check_size
+from podwire.emulator.net.graphs.graph import DEFAULT_COST, Graph, check_size
 from podwire.emulator.net.graphs.node_names import node_names
+from podwire.emulator.net.graphs.unused_measurements import describe_unused
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from xml.etree.ElementTree import Element
 
 # More than ten times the Topology Zoo's largest file; parsing it takes a few seconds.
@@ -42,6 +44,8 @@ MAX_CHARACTERS: Final = 4_000_000
 _MAX_ERROR_LENGTH: Final = 200
 # The key of a reverse edge that is not in the file, but follows from the arrowheads.
 _IMPLIED: Final = object()
+# Gephi gives every edge one of these attributes, by default with the value of the default cost.
+_WEIGHTS: Final = ("weight", "value")
 # Comments and strings match too, so that their text is skipped.
 _GML_START: Final = re.compile(r'#.*|"[^"]*"|(?P<start>\bgraph\s*\[)')
 
@@ -72,7 +76,7 @@ def parse_graph(text: str, file_name: str, *, by_distance: bool = False) -> Grap
     malformed = (SyntaxError, ValueError, TypeError, LookupError, AttributeError, RecursionError)
     try:
         parsed = parse(text)
-        graph = _converted(parsed)
+        graph = replace(_converted(parsed), unused=describe_unused(_edge_attributes(parsed)))
         return _with_latencies(graph, parsed) if by_distance else graph
     except UsageError as error:
         raise UsageError(f"{file_name}: {error}") from None
@@ -165,6 +169,16 @@ def _converted(parsed: Any) -> Graph:
     if not graph.links:
         raise UsageError("no edge connects two different nodes")
     return graph
+
+
+def _edge_attributes(parsed: Any) -> Iterator[tuple[str, object]]:
+    """Yield the names and values of all edges' attributes, and GraphML's defaults for them."""
+    defaults = parsed.graph.get("edge_default")
+    of_edges = [attributes for _, _, attributes in parsed.edges(data=True)]
+    for attributes in [*of_edges, defaults] if isinstance(defaults, dict) else of_edges:
+        for name, value in attributes.items():
+            if name.lower() not in _WEIGHTS or value != DEFAULT_COST:
+                yield name, value
 
 
 def _has_reverse_edge(parsed: Any) -> bool:

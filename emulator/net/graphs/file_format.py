@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.net.fault_settings import parse_setting
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.graphs.graph import (
@@ -39,6 +40,11 @@ _USAGE: Final = {
 }
 # A host name that is not a number.
 _NAME: Final = re.compile(r"(?![0-9]+$)[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?")
+
+# The first line of the text that a cluster stores instead of its file can keep ``Graph.unused``.
+# It is a comment, so that earlier releases can read the text.
+_UNUSED: Final = "# Not converted from the original file: "
+MAX_UNUSED_LENGTH: Final = 1200
 
 # The words of "podwire impair".
 _ALIASES: Final = {"delay": "latency"}
@@ -90,14 +96,24 @@ def parse_topology(text: str, file_name: str) -> Graph:
     if not nodes:
         raise UsageError(f"{file_name}: the file is empty; begin it with 'nodes COUNT'")
     try:
-        return builder.graph()
+        graph = builder.graph()
     except UsageError as error:
         raise UsageError(f"{file_name}: {error}") from None
+    return replace(graph, unused=split_unused(text)[0])
+
+
+def split_unused(text: str) -> tuple[str, str]:
+    """Return ``Graph.unused`` of a text in this format, and the text without that comment."""
+    if not text.startswith(_UNUSED):
+        return "", text
+    unused, _, rest = text.removeprefix(_UNUSED).partition("\n")
+    return printable(unused)[:MAX_UNUSED_LENGTH], rest
 
 
 def format_topology(graph: Graph) -> str:
     """Return the text that ``parse_topology`` reads as this graph, without ``all_links``."""
-    lines = [f"nodes {graph.nodes}"]
+    lines = [f"{_UNUSED}{graph.unused}"] if graph.unused else []
+    lines.append(f"nodes {graph.nodes}")
     lines += [f"name {node} {name}" for node, name in enumerate(graph.names)]
     for one, other in sorted(graph.links | graph.one_way):
         cost = graph.cost(one, other)

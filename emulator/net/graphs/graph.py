@@ -60,7 +60,8 @@ class Graph:
     source and destination.  ``impairments`` has the loss and latency of single links, and
     ``all_links`` adds to them.  Without ``names``, the nodes are node-0, node-1 and so on; the
     graph of a cluster always has names.  ``costs`` has those that are not the default; they are
-    input for routing protocols, and do nothing to packets.
+    input for routing protocols, and do nothing to packets.  ``unused`` is the warning about the
+    measurements in the graph's file that have no effect, if there are any.
     """
 
     nodes: int
@@ -70,6 +71,7 @@ class Graph:
     names: tuple[str, ...] = ()
     all_links: Impairment = Impairment()  # noqa: RUF009 - it is immutable
     costs: Mapping[Pair, int] = field(default_factory=dict, hash=False)
+    unused: str = field(default="", compare=False)
 
     @classmethod
     def of_directions(cls, names: Sequence[str], directions: Set[Pair]) -> Graph:

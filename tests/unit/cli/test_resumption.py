@@ -171,3 +171,17 @@ def test_an_impossible_ip_family_changes_nothing(plane, monkeypatch, container, 
 
     plane.label.return_value = ""
     assert plane.start("--ip-family=ipv6").ip_family == "ipv6"
+
+
+def test_unused_measurements_cause_a_warning_but_are_no_shared_setting(
+    plane: Plane, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Path("plain.csv").write_text("source,target\na,b\nb,c\n")
+    Path("measured.csv").write_text("source,target,metric\na,b,5\nb,c,7\n")
+    stored = []
+    for name in ("plain.csv", "measured.csv"):
+        plane.start(f"--topology-file={name}")
+        stored.append(read_settings(plane._serve.call_args.args[0].directory).topology)
+    assert capsys.readouterr().err.count("warning: topology: the links' 'metric' has no") == 1
+    # A node of an earlier release compares its own text with this one.
+    assert stored[0] == stored[1]
