@@ -73,6 +73,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.history.operations import Operation
     from podwire.emulator.testing.history.recorder import History
+    from podwire.emulator.testing.injected_fault import InjectedFault
     from podwire.emulator.testing.instances.instance import current_pod
     from podwire.emulator.testing.labels import sometimes
     from podwire.emulator.testing.node import Node
@@ -121,6 +122,7 @@ __all__ = [
     "Hop",
     "Impairment",
     "Incident",
+    "InjectedFault",
     "Interface",
     "Kind",
     "Link",
@@ -202,6 +204,7 @@ _SOURCES = {
     "emulator.testing.history.operations": "Operation",
     "emulator.testing.history.recorder": "History",
     "emulator.testing.serving.host_replicas": "Replica",
+    "emulator.testing.injected_fault": "InjectedFault",
     "emulator.testing.labels": "sometimes",
     "emulator.testing.node": "Node",
     "emulator.testing.objects": "Manifest",

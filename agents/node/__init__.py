@@ -15,7 +15,8 @@ Start at ``Node`` in ``daemon.py``, which builds these layers in order:
    ``ssh_server.py``.  Both run shell commands with ``commands.py``.
 
 ``faults.py`` applies the cluster's faults to this node, ``links.py`` has the impairments of its
-links, and ``program_faults.py`` stops or slows single programs.  ``core/`` has the pure decisions.
+links, ``fault_counts/`` counts their packets, and ``program_faults.py`` stops or slows single
+programs.  ``core/`` has the pure decisions.
 
 A router is the same machine without a kubelet.  A separately started node also prints protocol
 events and packets (``terminal/``).

@@ -25,6 +25,7 @@ from podwire.emulator.net.faults import (
     POWEROFF,
     STOP,
     Incident,
+    LinkFault,
     ProcessFault,
     Target,
     machine,
@@ -35,17 +36,18 @@ from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.topology import Machine
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.fault_counts.meter import FaultMeter
     from podwire.agents.node.fault_store import Faults
     from podwire.agents.node.links import Links
+    from podwire.emulator.host.control.fault_tallies import NodeTallies
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
-    from podwire.emulator.net.faults import LinkFault
     from podwire.emulator.net.stack.kernel import Kernel
 
 # How long programs get to stop; it must be less than the sender's RESPONSE_TIMEOUT_S.
@@ -55,11 +57,16 @@ SETTLE_TIMEOUT_S: Final = 2.0
 class NodeFaults:
     """The faults of one node's links, pods and programs."""
 
-    def __init__(self, config: NodeConfig, env: RoleEnv, kernel: Kernel, links: Links) -> None:
+    def __init__(
+        self, config: NodeConfig, env: RoleEnv, kernel: Kernel, links: Links, boundary: Kernel
+    ) -> None:
         self._config = config
         self._env = env
         self._kernel = kernel
         self._links = links
+        self._boundary = boundary
+        # None while there is no link fault.
+        self._meter: FaultMeter | None = None
         self.programs = ProgramFaults(config.name, env.clock.time, config.root)
         self._state = FaultState(is_routed=config.topology.is_routed)
         # The faults that this node's report is for.
@@ -169,6 +176,14 @@ class NodeFaults:
         """Apply the stored faults, for clients of earlier releases."""
         await self.join()
 
+    def tallies(self) -> NodeTallies:
+        """Return the packets that each link fault has matched on this node."""
+        return {"tallies": [], "addresses": {}} if self._meter is None else self._meter.report()
+
+    async def read_tallies(self, call: Call) -> NodeTallies:
+        """Return ``tallies``."""
+        return self.tallies()
+
     async def incident_obstacle(self, call: Call) -> str:
         """Return why an incident has no effect on this node at present, or ""."""
         from podwire.agents.node.core.incident_obstacles import obstacle  # rarely used
@@ -200,6 +215,8 @@ class NodeFaults:
 
     def pods_changed(self) -> None:
         """Match the node's pods again, and report a change to the other nodes."""
+        if self._meter is not None:
+            self._meter.ownership.pods_changed()
         self._apply_to_containers()
         if not self._reported or not self._update_members():
             return
@@ -244,6 +261,7 @@ class NodeFaults:
             self._links.add_names({ip: each.name for each in clients for ip in each.addresses})
             everyone = tuple({**topology.by_name, **added}.values())
             self._topology = dataclasses.replace(topology, machines=everyone)
+        self._count_packets()
         links = machine_links(state.faults)
         if self.followers.halted == POWEROFF:
             links += (ProcessFault(POWEROFF, self._config.name).as_link_fault(),)
@@ -260,6 +278,26 @@ class NodeFaults:
             # The sender of the faults passes this report on.
             self._set_members(tuple(self._members()))
         self._set_endpoints()
+
+    def _count_packets(self) -> None:
+        """Keep a tally for each link fault."""
+        faults = [each for each in self._state.faults if isinstance(each, LinkFault)]
+        if faults:
+            if self._meter is None:
+                from podwire.agents.node.fault_counts.meter import FaultMeter  # only for faults
+
+                self._meter = FaultMeter(self._config, self._kernel, self._boundary, self._pods)
+            self._meter.apply(faults, self._env.clock.time())
+        elif self._meter is not None:
+            self._meter.close()
+            self._meter = None
+
+    def _pods(self) -> Iterator[tuple[str, Sequence[str]]]:
+        """Yield the key and the addresses of each pod that has a network of its own."""
+        yield from ((name, sandbox.ips) for name, sandbox in self.sandboxes.items())
+        for key, worker in () if self._kubelet is None else self._kubelet.workers.items():
+            if worker.sandbox is not None and not worker.pod.host_network:
+                yield key, worker.sandbox.ips
 
     def _apply_incidents(self) -> None:
         probabilities = {

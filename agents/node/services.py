@@ -102,7 +102,7 @@ class Services:
         # Set when kube-proxy has programmed the existing Services.
         self._has_rules = asyncio.Event()
         self._host_namespaces: HostNamespaces | None = None
-        self.faults = NodeFaults(config, env, kernel, uplink.links)
+        self.faults = NodeFaults(config, env, kernel, uplink.links, uplink.boundary.root.kernel)
         names = config.pod_network.units if config.has_kubelet else ()
         if self.waiting_for:
             speaker = (SPEAKER,) if config.topology.is_routed else ()

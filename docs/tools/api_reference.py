@@ -40,6 +40,7 @@ not import it. For tests, see the [Python API](python-api.md)."""
 RESULTS: Final = (
     observed.Completed,
     observed.Trace,
+    podwire.InjectedFault,
     observed.Hop,
     podwire.Subnet,
     podwire.Route,

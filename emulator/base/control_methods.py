@@ -60,6 +60,7 @@ class NodeMethod(StrEnum):
     GIVE_BACK = auto()
     SET_FAULTS = auto()
     READ_CUTS = auto()
+    FAULT_TALLIES = auto()
     INCIDENT_OBSTACLE = auto()
     CRASH = auto()
     RESET_CONNECTIONS = auto()

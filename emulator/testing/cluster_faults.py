@@ -18,7 +18,7 @@ from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
-from podwire.emulator.net.faults import CRASH, ProcessFault
+from podwire.emulator.net.faults import CRASH, LinkFault, ProcessFault
 from podwire.emulator.testing import node_settings
 from podwire.emulator.testing.blocks import (
     block,
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.probes.matrix import Matrix
     from podwire.emulator.net.faults import Fault, Target
     from podwire.emulator.testing import schedule as schedules
+    from podwire.emulator.testing.injected_fault import InjectedFault
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable
     from podwire.emulator.testing.serving.replica import Replica
@@ -173,7 +174,7 @@ class ClusterFaults(ClusterObjects):
         *,
         one_way: bool = False,
         namespace: str = "default",
-    ) -> AbstractAsyncContextManager[None]:
+    ) -> AbstractAsyncContextManager[InjectedFault]:
         """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
         ``near`` and ``far`` are the two sides of the link.  Each is a comma-separated list of
@@ -184,9 +185,11 @@ class ClusterFaults(ClusterObjects):
         to pods that match later.  Without ``far``, ``near`` is isolated from everything.  With
         ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
 
+        The block receives an ``InjectedFault``, which counts the packets that the fault matches.
+
         Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
-        return self._inject("cut", near, far, one_way=one_way, namespace=namespace)
+        return self._inject_link("cut", near, far, one_way=one_way, namespace=namespace)
 
     @fault
     def impair(
@@ -205,7 +208,7 @@ class ClusterFaults(ClusterObjects):
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
-    ) -> AbstractAsyncContextManager[None]:
+    ) -> AbstractAsyncContextManager[InjectedFault]:
         """Degrade a link during an ``async with`` block, like ``podwire impair``.
 
         ``near``, ``far``, ``one_way`` and ``namespace`` select the link as for ``cut``.  ``loss``,
@@ -215,7 +218,7 @@ class ClusterFaults(ClusterObjects):
         bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
         pods on at least one side.  The value 0 disables each setting.  The effects of nested
         blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
-        ``"500kbit"``.
+        ``"500kbit"``.  The block receives an ``InjectedFault``, as for ``cut``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
         set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and with other
@@ -228,7 +231,9 @@ class ClusterFaults(ClusterObjects):
         check_impairment(impairment)
         if warning := ineffective_setting(impairment):
             show_warning(warning, RuntimeWarning, stacklevel=3)
-        return self._inject("impair", near, far, one_way=one_way, namespace=namespace, **settings)
+        return self._inject_link(
+            "impair", near, far, one_way=one_way, namespace=namespace, **settings
+        )
 
     async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
         """Reset established TCP connections, like ``podwire reset``, and return their number.
@@ -263,12 +268,39 @@ class ClusterFaults(ClusterObjects):
         self, name: str, near: str, far: str | None = None, /, **options: object
     ) -> AsyncGenerator[None]:
         """Keep a kind of fault active during the block."""
+        async with self._active(*await self._plan(name, near, far, options)):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _inject_link(
+        self, name: str, near: str, far: str | None, /, **options: object
+    ) -> AsyncGenerator[InjectedFault]:
+        """Keep a link fault active during the block, and count its packets."""
+        injector, faults = await self._plan(name, near, far, options)
+        counted_faults = self._machines.counted_faults
+        injected = await counted_faults.prepare([e for e in faults if isinstance(e, LinkFault)])
+        async with self._active(injector, faults):
+            counted_faults.begin(injected)
+            try:
+                yield injected
+            finally:
+                await counted_faults.end(injected)
+
+    async def _plan(
+        self, name: str, near: str, far: str | None, options: dict[str, object]
+    ) -> tuple[Injector, Sequence[Fault]]:
         kind = KINDS[name]
         _check_targets(kind, near, options.get("nodes", far))
         injector = await self._injector()
         faults = await injector.plan(kind, near, far, **options)
         for warning in await injector.incident_warnings(faults):
-            show_warning(warning, RuntimeWarning, stacklevel=3)
+            show_warning(warning, RuntimeWarning, stacklevel=4)
+        return injector, faults
+
+    @contextlib.asynccontextmanager
+    async def _active(self, injector: Injector, faults: Sequence[Fault]) -> AsyncGenerator[None]:
+        if any(isinstance(each, ProcessFault) and not each.program for each in faults):
+            await self._machines.counted_faults.save()
         began_at = cluster_time()
         with contextlib.ExitStack() as stack:
             crashed = await self._crashed_by(faults, injector)

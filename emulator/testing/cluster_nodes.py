@@ -62,6 +62,7 @@ class ClusterNodes(ClusterLifecycle):
 
         check_text("remove_node", name, "pass the name of a node")
         check_switches(force=force)
+        await self._machines.counted_faults.save()
         async with self._changing_nodes() as status:
             if (found := self._machines.find(name)) is not None:
                 name = found["name"]

@@ -20,6 +20,7 @@ from podwire import Chaos
 from podwire import Cluster
 from podwire import Completed
 from podwire import Finding
+from podwire import InjectedFault
 from podwire import Manifest
 from podwire import Matrix
 from podwire import Object
@@ -187,7 +188,7 @@ class SyncMethods:
         *,
         one_way: bool = False,
         namespace: str = "default",
-    ) -> AbstractContextManager[None]:
+    ) -> AbstractContextManager[InjectedFault]:
         """Partition nodes or pods during a ``with`` block, like ``podwire cut``.  See ``Cluster.cut``."""
 
     def impair(
@@ -206,7 +207,7 @@ class SyncMethods:
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
-    ) -> AbstractContextManager[None]:
+    ) -> AbstractContextManager[InjectedFault]:
         """Degrade a link during a ``with`` block, like ``podwire impair``.  See ``Cluster.impair``."""
 
     def reset(

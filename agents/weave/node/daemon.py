@@ -127,6 +127,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
         self._device = device
         if device is not None:
             device.attach(self._capture)
+            device.frames_in = self._mesh.data_plane.frames_in
 
     def update(self) -> None:
         """Handle events, send what there is and set the timer; call it after using the mesh."""

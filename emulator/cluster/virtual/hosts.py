@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.startup_barrier import StartupBarrier
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.control.fault_tallies import NodeTallies
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.kernel_driver import TimedKernel
@@ -82,6 +83,7 @@ class SharedInfrastructure:
         self.world.fabric.remove(node.host)
         address = str(node.config.control_socket)
         self.faults.addresses = [each for each in self.faults.addresses if each != address]
+        self.control.tally_readers.pop(address, None)
         self._peers = [peer for peer in self._peers if peer.name != node.name]
         self._notify_followers()
 
@@ -183,7 +185,11 @@ class NodeHost(Component):
 
     def _boot(self, env: RoleEnv) -> Coroutine[Any, Any, None]:
         self.node = Node(self.config, env, self)
+        self._site.control.tally_readers[str(self.config.control_socket)] = self._tallies
         return self.node.run()
+
+    def _tallies(self) -> NodeTallies | None:
+        return self.node.services.faults.tallies() if self.host.is_up else None
 
     async def kill(self) -> None:
         """Kill the node's programs: its kernel resets their connections."""

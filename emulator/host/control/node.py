@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Generator, Sequence
 
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
+    from podwire.emulator.host.control.fault_tallies import NodeTallies
     from podwire.emulator.host.control.node_changes import (
         ChangeKey,
         DroppedPacket,
@@ -477,6 +478,10 @@ class NodeClient(TypedClient):
     async def read_cuts(self) -> None:
         """Apply the cluster's stored link faults."""
         await self._call(NodeMethod.READ_CUTS)
+
+    async def fault_tallies(self) -> NodeTallies:
+        """Return the packets that each link fault has matched on this node."""
+        return cast("NodeTallies", await self._call(NodeMethod.FAULT_TALLIES))
 
     async def incident_obstacle(self, incident: str) -> str:
         """Return why an incident has no effect on this node at present, or ""."""

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.capture import Sink
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+    from podwire.emulator.net.stack.fault_observer import FaultObserver
     from podwire.emulator.net.stack.ip.neigh import ResolutionObserver
     from podwire.emulator.net.stack.sandbox import Sandbox
     from podwire.emulator.net.stack.skb import Skb
@@ -103,6 +104,8 @@ class Kernel:
         self.sandbox: Sandbox | None = None
         # None while no link to a pod is impaired.
         self.pod_impairments: PodImpairments | None = None
+        # None while there is no link fault.
+        self.fault_observer: FaultObserver | None = None
         # What commands have changed; the shell creates it on first use (``shell/changes``).
         self.journal: object = None
         self._namespaces: dict[str, NetNs] = {}

@@ -27,6 +27,7 @@ from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.captures import capture, network_class
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
+from podwire.emulator.testing.injected_fault import CountedFaults
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
@@ -73,6 +74,11 @@ class Machines(ABC):
     def replicas(self) -> ReplicaNumbers:
         """The pods that names such as ``deployment/web#1`` mean."""
         return ReplicaNumbers()
+
+    @functools.cached_property
+    def counted_faults(self) -> CountedFaults:
+        """The active blocks of ``cut`` and ``impair``."""
+        return CountedFaults(self)
 
     # What depends on the run mode
 

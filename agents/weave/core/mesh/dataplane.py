@@ -108,6 +108,11 @@ class DataPlane:
             if reply is not None:
                 self._frames.append(reply)
 
+    def frames_in(self, datagram: bytes, address: tuple[str, int]) -> list[bytes] | None:
+        """Return the frames in a datagram that was sent to a neighbour; None for any other."""
+        link = next((each for each in self._links.values() if each.address == address), None)
+        return None if link is None else link.frames_in(datagram)
+
     def take_frames(self) -> list[bytes]:
         """Frames for the bridge."""
         frames = list(self._frames)

@@ -271,6 +271,16 @@ class SleeveLink:
         self._sent += 1
         return self._own + number.to_bytes(8, "big") + self._sender.seal(frames, number)
 
+    def frames_in(self, datagram: bytes) -> list[bytes] | None:
+        """Return the frames in a datagram that this link has sent; None for any other."""
+        if not datagram.startswith(self._own):
+            return None
+        frames: bytes | None = datagram[NAME_SIZE:]
+        if self._key:
+            number = int.from_bytes(datagram[NAME_SIZE : NAME_SIZE + SEQUENCE_SIZE], "big")
+            frames = self._sender.open(datagram[NAME_SIZE + SEQUENCE_SIZE :], number)
+        return [each.frame for each in parse_frames(frames or b"")] or [_OWN_HEADER]
+
     def take_datagrams(self) -> list[bytes]:
         """What is to be sent to ``address`` now."""
         self._flush()

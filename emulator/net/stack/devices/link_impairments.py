@@ -64,11 +64,13 @@ class LinkImpairments:
         )
         return next((each for each in both if each.loss == 100), None)
 
-    def _links_of(self, item: Egress) -> list[ImpairedLink]:
+    def of(self, item: Egress) -> tuple[Impairment, ...]:
+        """Return what the datagrams of a batch suffer."""
         found = self._impairments(self._machine(item))
-        if self._by_packet is not None:
-            found = self._by_packet(item) + found
-        return [self._link(each) for each in found]
+        return found if self._by_packet is None else self._by_packet(item) + found
+
+    def _links_of(self, item: Egress) -> list[ImpairedLink]:
+        return [self._link(each) for each in self.of(item)]
 
     def certain_drop(self, item: Egress) -> Drop | None:
         """Return why a single datagram can never arrive, or None."""

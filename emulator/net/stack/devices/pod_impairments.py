@@ -34,6 +34,11 @@ if TYPE_CHECKING:
 _UNKNOWN: Final[frozenset[Target]] = frozenset()
 
 
+def _is_traffic(skb: Skb) -> bool:
+    """Return whether a frame is an IP packet, and not one of neighbor discovery."""
+    return skb.ethertype == ETHERTYPE_IPV4 or is_ipv6_traffic(skb.ethertype, skb.data)
+
+
 class PodImpairments:
     """The impairments at the veths of one node's pods."""
 
@@ -80,6 +85,7 @@ class PodImpairments:
         if not links:
             kernel.backlog(peer, skb)
             return None
+        self._report(links, skb.as_packet() if _is_traffic(skb) else None, device.ns is kernel.root)
         drop = self.impair(
             links,
             skb,
@@ -89,6 +95,12 @@ class PodImpairments:
         if drop is not None and observer is not None and kernel.sandbox is None:
             observer.dropped(skb, peer, drop)
         return drop
+
+    def _report(self, links: list[ImpairedLink], packet: Packet | None, is_arriving: bool) -> None:
+        """Let the faults count a packet that is about to suffer them."""
+        observer = self._kernel.fault_observer
+        if links and observer is not None and self._kernel.sandbox is None:
+            observer.at_pod([each.impairment for each in links], packet, is_arriving=is_arriving)
 
     def impair(
         self, links: list[ImpairedLink], sent: Skb | Packet, deliver: Callable[[bytes], None]
@@ -156,7 +168,9 @@ class PodImpairments:
             found = impairments(missed, sender, receiver)
             links = self._links[key] = [ImpairedLink(each, self._kernel.rng) for each in found]
         ports = (0, arrived.sport, opposite.sport)
-        return [each for each in links if each.impairment.port in ports]
+        links = [each for each in links if each.impairment.port in ports]
+        self._report(links, packet, is_arriving=False)
+        return links
 
     def _links_of(self, device: Veth, peer: Veth, skb: Skb) -> list[ImpairedLink]:
         """Return the impairments that apply to a frame at this veth."""
@@ -170,7 +184,7 @@ class PodImpairments:
             return []
         links = self._between(0, pod) if inbound else self._between(pod, 0)
         ports: tuple[int, ...] = ()
-        if skb.ethertype == ETHERTYPE_IPV4 or is_ipv6_traffic(skb.ethertype, skb.data):
+        if _is_traffic(skb):
             other, ports = self._other_end(skb.as_packet(), inbound)
             other = self._ipv4_of.get(other, other)
             if inbound and other != pod and (other in self._pods or other in self._hosts):

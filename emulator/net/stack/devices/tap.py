@@ -34,6 +34,9 @@ class Tap(Device):
     qdisc: ClassVar[str] = "fq_codel"
 
     _program: Callable[[bytes], object] | None = None
+    # Set by a program that encapsulates frames: returns those in a datagram that it has sent to an
+    # address, or None for any other datagram.
+    frames_in: Callable[[bytes, tuple[str, int]], list[bytes] | None] | None = None
 
     @property
     def carrier(self) -> bool:

@@ -199,6 +199,8 @@ class Underlay(Device):
             return None
         if self.impairments is None:
             return self._queue(item)
+        if kernel.fault_observer is not None:
+            kernel.fault_observer.at_nic(self.impairments.of(item), item)
         now = kernel.clock()
         arriving = self.impairments.carry(item, now)
         if isinstance(arriving, Drop):

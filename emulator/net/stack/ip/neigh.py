@@ -207,6 +207,10 @@ class NeighbourTable:
                 facts["origin"], facts["note"] = str(fault.origin or ""), fault.reason
         packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
 
+    def waiting_packets(self) -> list[Packet]:
+        """Return the packets that wait for the address of a neighbor."""
+        return [packet for entry in self._entries.values() for packet in entry.queue or ()]
+
     def has(self, dev: Device, ip: int) -> bool:
         """True if there is an entry, whatever its state."""
         return (dev.index, ip) in self._entries

@@ -463,6 +463,15 @@ class SocketTable(PassiveOpen, LocalDelivery):
             return None
         return (0, 0) if owner is None else (owner.uid, owner.gid)
 
+    def has_owner(self, proto: int, src: int, dst: int, sport: int, dport: int) -> bool:
+        """Return whether a TCP or UDP packet's socket is a command's or a container's."""
+        if proto == UDP:
+            sock = self._udp.find(Endpoint(src, sport), Endpoint(dst, dport))
+            return sock is not None and sock.owner is not None
+        key = (src, sport, dst, dport)
+        sockets = (self._connections.get(key), self._listener_of(key)) if proto == tcp.PROTO else ()
+        return any(each is not None and each.owner is not None for each in sockets)
+
     def counters(self) -> dict[str, int]:
         """Return ``mib`` and the counters of every segment and datagram."""
         counts = defaultdict(int, self.mib)

@@ -209,6 +209,11 @@ class ConntrackTable:
             return None
         return found
 
+    def peek(self, key: Tuple) -> Connection | None:
+        """Return the live connection that has this tuple; unlike ``lookup``, change nothing."""
+        found = self._by_tuple.get(key)
+        return None if found is None or found[0].expire_at <= self._clock() else found[0]
+
     def tuple_taken(self, reply: Tuple, connection: Connection) -> bool:
         """True if packets of this tuple would already belong to another connection."""
         found = self.lookup(reply)

@@ -1,0 +1,202 @@
+"""Keeps a tally of the packets that each link fault matches on this node.
+
+A packet counts where the fault applies: at the NIC that sends it, or at a pod's veth.  A fault also
+stops packets that never get there, because it has made ARP fail or a route disappear.  These are
+*stranded*.  Only a client can tell which machine their destination is on, so a tally lists them by
+address.  The meter changes nothing, sets no timer and draws no random number.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.fault_counts.ownership import Ownership
+from podwire.agents.node.fault_counts.tunnels import Tunnels, segments_of
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import machines, to_json
+from podwire.emulator.net.stack.packet import DropReason, Packet
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
+    from podwire.emulator.net.faults import Impairment, LinkFault
+    from podwire.emulator.net.stack.devices.underlay import Egress
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.packet import Drop
+
+# Destinations of stranded packets in one tally; a node's pods rarely have a tenth as many peers.
+MAX_DESTINATIONS: Final = 4096
+# The drops of packets that have no way to their destination.
+_STRANDING: Final = frozenset(
+    (
+        *(DropReason.NEIGH_FAILED, DropReason.NEIGH_QUEUE_FULL, DropReason.NO_ROUTE),
+        *(DropReason.BLACKHOLE, DropReason.UNREACHABLE, DropReason.NOT_FORWARDING),
+    )
+)
+
+
+class Tally:
+    """The counts of one fault since the time ``since``."""
+
+    def __init__(self, fault: LinkFault, since: float) -> None:
+        self.fault = fault
+        self.since = since
+        self.packets = 0
+        self.cluster_packets = 0
+        # Only for a fault between machines: the user's stranded packets, by destination.
+        self.stranded: Counter[int] = Counter()
+
+    def add(self, count: int, *, is_users: bool) -> None:
+        """Count packets that the fault has matched."""
+        if is_users:
+            self.packets += count
+        else:
+            self.cluster_packets += count
+
+    def copy(self) -> Tally:
+        """Return a tally with the same counts."""
+        other = Tally(self.fault, self.since)
+        other.packets, other.cluster_packets = self.packets, self.cluster_packets
+        other.stranded = self.stranded.copy()
+        return other
+
+    def to_json(self) -> FaultTally:
+        """Return the entry in the node's report."""
+        return {
+            "fault": to_json(self.fault),
+            "since": self.since,
+            "packets": self.packets,
+            "cluster_packets": self.cluster_packets,
+            "stranded": {format_ip(ip): count for ip, count in self.stranded.items()},
+        }
+
+
+class FaultMeter:
+    """The ``FaultObserver`` of a node's kernel and of its boundary stack, until ``close``."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        kernel: Kernel,
+        boundary: Kernel,
+        list_pods: Callable[[], Iterable[tuple[str, Sequence[str]]]],
+    ) -> None:
+        self._own_machine = machines(config.name)
+        self._kernel = kernel
+        self._kernels = (kernel, boundary)
+        self._tunnels = Tunnels(kernel.root)
+        self.ownership = Ownership(kernel, config.pod_network.pod_cidrs, list_pods)
+        self._tallies: dict[LinkFault, Tally] = {}
+        # The tallies of the faults between machines; those of different owners can share a key.
+        self._at_nics: dict[Impairment, list[Tally]] = {}
+        for each in self._kernels:
+            each.fault_observer = self
+            each.drop_listeners.append(self._dropped)
+
+    def close(self) -> None:
+        """Stop observing."""
+        for each in self._kernels:
+            each.fault_observer = None
+            each.drop_listeners.remove(self._dropped)
+
+    def apply(self, faults: Iterable[LinkFault], now: float) -> None:
+        """Replace the faults; those that remain keep their tallies."""
+        self._tallies = {each: self._tallies.get(each) or Tally(each, now) for each in faults}
+        self._at_nics = {}
+        for fault, tally in self._tallies.items():
+            if not fault.involves_pods:
+                self._at_nics.setdefault(fault.explained_impairment, []).append(tally)
+
+    def report(self) -> NodeTallies:
+        """Return the tallies, in which the packets that still wait for ARP are stranded too."""
+        tallies = [each.copy() for each in self._tallies.values()]
+        kernel, root = self._kernel, self._kernel.root
+        for name in kernel.netns_names():
+            for packet in kernel.netns(name).neigh.waiting_packets():
+                self._strand(packet, tallies)
+        own = (*root.addrs(), *root.addrs(version=6))
+        # IPVS puts the addresses of all Services on a dummy device.
+        unique = (each for each in own if root.device(each.dev).kind != "dummy")
+        addresses = {format_ip(each.ip): "" for each in unique if each.scope == "global"}
+        addresses |= {format_ip(ip): key for ip, key in self.ownership.pods.items()}
+        return {"tallies": [each.to_json() for each in tallies], "addresses": addresses}
+
+    def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
+        """See ``FaultObserver``."""
+        tallies = {tally for each in impairments for tally in self._at_nics.get(each, ())}
+        if not tallies:
+            return
+        for packet, count in self._tunnels.in_batch(item):
+            is_users = packet is not None and self.ownership.is_users(packet)
+            for tally in tallies:
+                if packet is None or not self._was_counted_on_arrival(tally.fault, packet):
+                    tally.add(count, is_users=is_users)
+
+    def _was_counted_on_arrival(self, fault: LinkFault, packet: Packet) -> bool:
+        """Return whether this node relays a packet between two links that both have the fault."""
+        has_all_links = fault.near == self._own_machine and not fault.far and not fault.one_way
+        if not has_all_links or self.ownership.is_local(packet.src):
+            return False
+        ends = self.ownership.ends_of(packet)
+        return ends is None or not any(map(self.ownership.is_local, (ends.client, ends.server)))
+
+    def at_pod(
+        self, impairments: Sequence[Impairment], packet: Packet | None, *, is_arriving: bool
+    ) -> None:
+        """See ``FaultObserver``."""
+        applied = self._kernel.pod_impairments
+        assert applied is not None
+        # Faults in different namespaces can have equal impairments.
+        faults = {
+            fault
+            for fault in applied.faults
+            if any(fault.explained_impairment is each for each in impairments)
+        }
+        contents = [(None, 1)] if packet is None else self._tunnels.in_packet(packet)
+        for inner, count in contents:
+            is_users = inner is not None and self.ownership.is_users(inner)
+            for fault in faults & self._tallies.keys():
+                if not (is_arriving and inner and self._was_counted_at_sender(fault, inner)):
+                    self._tallies[fault].add(count, is_users=is_users)
+
+    def _was_counted_at_sender(self, fault: LinkFault, packet: Packet) -> bool:
+        """Return whether a fault with one side applies to both pods of a packet."""
+        applied, ends = self._kernel.pod_impairments, self.ownership.ends_of(packet)
+        if fault.far or applied is None or ends is None:
+            return False
+        return not any(
+            applied.targets(ip).isdisjoint(fault.near) for ip in (ends.client, ends.server)
+        )
+
+    def _dropped(self, drop: Drop, packet: object) -> None:
+        if drop.reason in _STRANDING and isinstance(packet, Packet):
+            self._strand(packet, self._tallies.values())
+
+    def _strand(self, packet: Packet, tallies: Iterable[Tally]) -> None:
+        """Count a packet without a way to its destination, for the faults that lose packets."""
+        lossy = [each for each in tallies if each.fault.impairment.loss]
+        if not lossy:
+            return
+        for inner, _ in self._tunnels.in_packet(packet):
+            if inner is None or not self.ownership.is_users(inner):
+                continue
+            count = segments_of(packet)
+            of_pods = [each for each in lossy if self._keeps_pods_from_arp(each.fault, inner)]
+            for tally in of_pods:
+                tally.packets += count
+            for tally in () if of_pods else lossy:
+                has_room = packet.dst in tally.stranded or len(tally.stranded) < MAX_DESTINATIONS
+                if has_room and not tally.fault.involves_pods:
+                    tally.stranded[packet.dst] += count
+
+    def _keeps_pods_from_arp(self, fault: LinkFault, packet: Packet) -> bool:
+        """Return whether a fault isolates the sender or the receiver of a packet from ARP."""
+        applied = self._kernel.pod_impairments
+        if applied is None or not fault.involves_pods or fault.far or fault.impairment.port:
+            return False
+        return any(
+            not applied.targets(ip).isdisjoint(fault.near) for ip in (packet.src, packet.dst)
+        )

@@ -1,0 +1,159 @@
+"""Reads how many packets the active link faults have matched, and adds up the nodes' tallies."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor_messages import machines_of
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.net.faults import LinkFault, from_json, machine, to_json
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.transport import Connector
+
+# A running node responds in milliseconds.
+READ_TIMEOUT_S: Final = 1.0
+
+
+class FaultCount(NamedTuple):
+    """The packets that a link fault has matched: the user's, and the cluster's own.
+
+    Both are None if a node runs an earlier release, which does not count.  The packets of the
+    ``silent`` machines, which have failed or did not respond, may be missing.
+    """
+
+    packets: int | None
+    cluster_packets: int | None
+    silent: tuple[str, ...] = ()
+
+
+class Reading(NamedTuple):
+    """The reports of the machines by name, and the names of those that have given none."""
+
+    reports: Mapping[str, NodeTallies]
+    silent: tuple[str, ...] = ()
+    outdated: tuple[str, ...] = ()
+
+
+async def fault_counts(
+    status: ClusterStatus, connector: Connector = UNIX_SOCKETS
+) -> dict[LinkFault, FaultCount]:
+    """Return the counts of the link faults in a status document's topology.
+
+    Without such a fault, no node is asked.  In virtual time, the call does not suspend.
+    """
+    active = (each.fault for each in Topology.from_json(status["topology"]).faults)
+    faults = [each for each in active if isinstance(each, LinkFault)]
+    if not faults:
+        return {}
+    ledger = Ledger()
+    ledger.add(await read_tallies(status, connector))
+    return {fault: ledger.count(fault) for fault in faults}
+
+
+async def read_tallies(
+    status: ClusterStatus, connector: Connector, timeout_s: float = READ_TIMEOUT_S
+) -> Reading:
+    """Ask all working machines for their tallies."""
+    if isinstance(connector, InProcess):
+        return read_in_process(status, connector)
+    reports: dict[str, NodeTallies] = {}
+    outdated: list[str] = []
+
+    async def ask(name: str, address: str) -> None:
+        is_connected = False
+        try:
+            async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
+                is_connected = True
+                reports[name] = await client.fault_tallies()
+        except (PodwireError, OSError) as error:
+            if is_connected and isinstance(error, UsageError):
+                outdated.append(name)
+
+    entries = machines_of(status)
+    await asyncio.gather(*(ask(e["name"], e["control"]) for e in entries if _may_respond(e)))
+    names = (each["name"] for each in entries)
+    silent = tuple(name for name in names if name not in reports and name not in outdated)
+    return Reading(reports, silent, tuple(sorted(outdated)))
+
+
+def read_in_process(status: ClusterStatus, channel: InProcess) -> Reading:
+    """Read the tallies from the memory of simulated machines, without changing a seeded run."""
+    found = {each["name"]: channel.tallies_of(each["control"]) for each in machines_of(status)}
+    reports = {name: report for name, report in found.items() if report is not None}
+    return Reading(reports, tuple(name for name in found if name not in reports))
+
+
+def _may_respond(entry: ComponentStatus) -> bool:
+    is_frozen = "outage" in entry and entry["outage"]["state"] == "frozen"
+    return bool(entry.get("control")) and not (entry.get("fault") or "lost" in entry or is_frozen)
+
+
+class Ledger:
+    """The latest tallies of all machines, including those from before a machine's restart."""
+
+    def __init__(self) -> None:
+        # By fault, then by the machine and the time since which it counts.
+        self._tallies: dict[LinkFault, dict[tuple[str, float], FaultTally]] = {}
+        # The machine of each known address, and the key of its pod or "".
+        self.addresses: dict[str, tuple[str, str]] = {}
+        self.latest = Reading({})
+
+    def add(self, reading: Reading) -> None:
+        """Take a newer reading."""
+        self.latest = reading
+        for name, report in reading.reports.items():
+            self.addresses |= {ip: (name, pod) for ip, pod in report["addresses"].items()}
+            for tally in report["tallies"]:
+                (fault,) = from_json([tally["fault"]])
+                assert isinstance(fault, LinkFault)
+                self._tallies.setdefault(fault, {})[name, tally["since"]] = tally
+
+    def tallies(self, fault: LinkFault) -> list[tuple[str, FaultTally]]:
+        """Return the tallies of a fault, each with the name of its machine."""
+        (as_sent,) = from_json([to_json(fault)])
+        assert isinstance(as_sent, LinkFault)
+        return [(name, each) for (name, _), each in self._tallies.get(as_sent, {}).items()]
+
+    def count(self, fault: LinkFault) -> FaultCount:
+        """Return the sum of a fault's tallies."""
+        if self.latest.outdated:
+            return FaultCount(None, None, self.latest.silent)
+        packets = cluster_packets = 0
+        for name, tally in self.tallies(fault):
+            stranded = tally["stranded"].items()
+            packets += tally["packets"]
+            packets += sum(count for ip, count in stranded if self._strands(fault, name, ip))
+            cluster_packets += tally["cluster_packets"]
+        return FaultCount(packets, cluster_packets, self.latest.silent)
+
+    def _strands(self, fault: LinkFault, source: str, address: str) -> bool:
+        """Return whether a fault is the reason why a machine has no way to an address."""
+        destination = self.addresses.get(address, ("", ""))[0]
+        if destination == source:
+            return False
+        if _separates([fault], source, destination):
+            return True
+        # A cut of a router's or a relay's link also separates machines that it does not name.
+        is_cut = fault.impairment.loss == 100
+        is_working = destination in self.latest.reports
+        return is_cut and is_working and not _separates(self._tallies, source, destination)
+
+
+def _separates(faults: Iterable[LinkFault], one: str, other: str) -> bool:
+    """Return whether a fault loses packets between two machines; ARP needs both directions."""
+    ends = machine(one), machine(other)
+    return any(
+        fault.affects(*ends) or fault.affects(*reversed(ends))
+        for fault in faults
+        if fault.impairment.loss and not fault.involves_pods
+    )

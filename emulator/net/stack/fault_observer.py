@@ -1,0 +1,24 @@
+"""The interface through which a kernel reports the packets that meet link faults."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.net.faults import Impairment
+    from podwire.emulator.net.stack.devices.underlay import Egress
+    from podwire.emulator.net.stack.packet import Packet
+
+
+class FaultObserver(Protocol):
+    """Notices packets before their impairments apply; it must not change anything."""
+
+    def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
+        """Notice a batch that a NIC sends."""
+
+    def at_pod(
+        self, impairments: Sequence[Impairment], packet: Packet | None, *, is_arriving: bool
+    ) -> None:
+        """Notice a packet that is on its way from or to a pod; None is ARP or NDP."""
