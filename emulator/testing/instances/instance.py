@@ -113,6 +113,8 @@ class Instance:
     account_files: dict[str, Any] = field(default_factory=dict, repr=False)
     # Its private subclass of each library class that stores a global setting.
     subclasses: dict[type, type] = field(default_factory=dict, repr=False)
+    # Its default kr8s client on each event loop, by that loop's dispatcher.
+    kr8s_clients: dict[object, Any] = field(default_factory=dict, repr=False)
     # The variables that it has set in ``os.environ``; None for those that it has deleted.
     changed_variables: dict[str, str | None] = field(default_factory=dict, repr=False)
     # Its attributes of each ``threading.local`` on the event loop's thread, by the object's ID.

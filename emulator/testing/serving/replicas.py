@@ -17,6 +17,7 @@ from podwire.emulator.testing.serving.failures import ERRORS, EXITS
 from podwire.emulator.testing.serving.files import files_in_pods
 from podwire.emulator.testing.serving.files.native import tracking_files
 from podwire.emulator.testing.serving.in_cluster import IN_CLUSTER
+from podwire.emulator.testing.serving.kr8s_clients import separate_kr8s_clients
 from podwire.emulator.testing.serving.network import native_code
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
 from podwire.emulator.testing.serving.signals import LOOP_SIGNALS, SIGNALS
@@ -59,7 +60,7 @@ class Replicas:
             hooks = [threads_in_pods(), copied_to_pods(), ERRORS.installed(loop), files_in_pods()]
             hooks += [ENVIRONMENT.installed(), EXIT_HANDLERS.installed()]
             hooks += [SIGNALS.installed(), LOOP_SIGNALS.installed(loop), IN_CLUSTER.installed()]
-            hooks += [prepared_for_crashes()]
+            hooks += [prepared_for_crashes(), separate_kr8s_clients()]
             if native_code.is_enabled():
                 hooks.append(tracking_files(loop))
             for each in (*hooks, *([EXITS.installed(loop)] if can_hold(loop) else [])):

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.testing.instances.holdings import LOOP_HOLDINGS, THREAD_HOLDINGS, Holdings
 from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet, assign
+from podwire.emulator.testing.serving import kr8s_clients
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -68,6 +69,7 @@ def _assign_requests(holdings: Holdings, original: Hook, pool: Any) -> Any:
     for request in pool._requests:
         if request not in _KNOWN_REQUESTS:
             _KNOWN_REQUESTS.add(request)
+            kr8s_clients.note_request()
             if (instance := CURRENT.get()) is not None:
                 holdings.add(request, instance, functools.partial(_drop_request, weakref.ref(pool)))
     return original(pool)

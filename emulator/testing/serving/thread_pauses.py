@@ -16,6 +16,7 @@ from podwire.emulator.testing.instances import activity
 from podwire.emulator.testing.instances.instance import CURRENT, State
 from podwire.emulator.testing.instances.thread_exit import exit_if_crashed, killed_thread
 from podwire.emulator.testing.patches.installer import PatchSet
+from podwire.emulator.testing.serving import kr8s_clients
 from podwire.emulator.testing.simulation.membership import THREAD
 
 # How often a stopped or sleeping thread checks the state of its instance.
@@ -28,6 +29,10 @@ def pause_if_stopped() -> None:
     if instance is None or asyncio._get_running_loop() is instance.loop:
         return
     while instance.state is not State.RUNNING:
+        if kr8s_clients.is_runner():
+            if instance.state is State.DEAD:
+                return  # other pods need this thread, and the call fails on its closed socket
+            kr8s_clients.warn_of_frozen_runner(instance)
         if instance.is_unwinding or instance.loop.is_closed():
             raise killed_thread()
         if THREAD.simulation is not None:

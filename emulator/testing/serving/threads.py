@@ -24,6 +24,7 @@ from podwire.emulator.testing.instances.instance import (
 )
 from podwire.emulator.testing.instances.thread_exit import run_killable
 from podwire.emulator.testing.patches.installer import Hook, PatchSet, assign
+from podwire.emulator.testing.serving import kr8s_clients
 from podwire.emulator.testing.serving.thread_pauses import PAUSES, pause_if_stopped
 from podwire.emulator.testing.simulation.membership import THREAD
 
@@ -71,6 +72,9 @@ def _in_pod(job: Callable[[], Any], *, is_thread: bool = False) -> Callable[[], 
 
 
 def _start(start: Hook, thread: Any) -> None:
+    if kr8s_clients.is_shared_thread(thread):
+        kr8s_clients.start_shared_thread(start, thread)
+        return
     if CURRENT.get() is not None:
         _move_into_pod(thread)
     make_abandonable(thread)  # also outside pods, where the threads of their pools start
