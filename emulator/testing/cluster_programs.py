@@ -428,7 +428,7 @@ class ClusterPrograms(ClusterObjects):
         assert self._connection is not None
         servers, key = self._connection.servers, (str(address), int(chosen["port"]))
         if key not in servers:
-            servers[key] = Forwarder(self._machines.host_network(), *key)
+            servers[key] = Forwarder(self._machines.host_network(), *key, f"{service}.{namespace}")
         scheme = "https" if 443 in (chosen["port"], chosen.get("targetPort")) else "http"
         return f"{scheme}://127.0.0.1:{servers[key].port}"
 

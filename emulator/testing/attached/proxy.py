@@ -30,7 +30,7 @@ from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.attached.recorder import failure
 from podwire.emulator.testing.attached.requests import with_field_manager, write_of
-from podwire.emulator.testing.serving.network.guard import ENTRANCES
+from podwire.emulator.testing.serving.network.entrances import ENTRANCES, api_entrance
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -85,7 +85,7 @@ class Proxy:
         self.port: int = listener.getsockname()[1]
         self.kubeconfig = directory / "kubeconfig"
         replace_file(self.kubeconfig, self.kubeconfig_text(self.port).encode())
-        ENTRANCES.append((HOST, self.port))
+        ENTRANCES.append(api_entrance(HOST, self.port))
         self._connections: set[asyncio.Task[None]] = set()
         self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
         self._thread = threading.Thread(
@@ -103,7 +103,7 @@ class Proxy:
 
     def close(self) -> None:
         """Close the port and its connections."""
-        ENTRANCES.remove((HOST, self.port))
+        ENTRANCES.remove(api_entrance(HOST, self.port))
         self._closed.set_result(None)
         self._thread.join()
 

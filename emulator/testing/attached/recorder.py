@@ -18,6 +18,7 @@ from podwire.emulator.testing.attached.reading import read
 from podwire.emulator.testing.attached.removal import contents_of
 from podwire.emulator.testing.attached.requests import metadata_in, with_field_manager, write_of
 from podwire.emulator.testing.attached.writers import is_written_by_hand, with_write, writes_between
+from podwire.emulator.testing.backends.cluster_client import ClusterClient
 from podwire.emulator.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -237,7 +238,7 @@ def failure(code: int, reason: str, message: str) -> RawResponse:
     return RawResponse(code, {"Content-Type": "application/json"}, body.encode())
 
 
-class RecordingClient(RestClient):
+class RecordingClient(ClusterClient):
     """An administrator's client whose writes are recorded."""
 
     def __init__(self, config: KubeConfig, ledger: Ledger) -> None:

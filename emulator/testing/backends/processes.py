@@ -19,8 +19,8 @@ from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import holds_user_data
 from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.aio.remote_network import RemoteNetwork
+from podwire.emulator.testing.backends.cluster_client import ClusterClient
 from podwire.emulator.testing.backends.leftovers import remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines, not_running
 from podwire.emulator.testing.backends.subcommands import (
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.client.operator import Operator
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.backends.warm import Running
 
 T = TypeVar("T")
@@ -120,7 +121,7 @@ class RealTime(Machines):
 
     def client(self) -> RestClient:
         """See ``Machines``."""
-        return RestClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
+        return ClusterClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
 
     def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> RemoteNetwork:
         """See ``Machines``."""

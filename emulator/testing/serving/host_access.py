@@ -21,7 +21,7 @@ from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.remote_link import has_unread_requests
 from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
-from podwire.emulator.testing.serving.network.guard import ENTRANCES
+from podwire.emulator.testing.serving.network.entrances import ENTRANCES, service_entrance
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,7 +44,7 @@ DEADLOCK: Final = (
 class Forwarder:
     """Listens on a free loopback port, and forwards its connections through ``network``."""
 
-    def __init__(self, network: AsyncioNetwork, address: str, port: int) -> None:
+    def __init__(self, network: AsyncioNetwork, address: str, port: int, service: str) -> None:
         self._network = network
         self._target = (address, port)
         self._test_loop = asyncio.get_running_loop()
@@ -54,7 +54,8 @@ class Forwarder:
         self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
         listener = outside_pods().run(socket.create_server, ("127.0.0.1", 0))
         self.port: int = listener.getsockname()[1]
-        ENTRANCES.append(("127.0.0.1", self.port))
+        self._entrance = service_entrance("127.0.0.1", self.port, service, port)
+        ENTRANCES.append(self._entrance)
         self._thread = threading.Thread(
             target=contextvars.Context().run,
             args=(asyncio.run, self._serve(listener)),
@@ -65,7 +66,7 @@ class Forwarder:
 
     def close(self) -> None:
         """Close the port and its connections."""
-        ENTRANCES.remove(("127.0.0.1", self.port))
+        ENTRANCES.remove(self._entrance)
         self._closed.set_result(None)
         self._thread.join()
 

@@ -12,7 +12,7 @@ import pytest
 
 from podwire.emulator.base.cpython.native_calls import Call
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.serving.network import guard, native_code, options
+from podwire.emulator.testing.serving.network import entrances, native_code, options
 from podwire.emulator.testing.serving.network.native_code import describe_escape
 from podwire.emulator.testing.serving.network.pod import source_address
 
@@ -50,7 +50,7 @@ def test_a_call_that_sends_nothing_is_harmless(call: Call) -> None:
 
 
 def test_an_address_from_the_cluster_stays_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(guard, "ENTRANCES", [("127.0.0.1", 6443)])
+    monkeypatch.setattr(entrances, "ENTRANCES", [entrances.api_entrance("127.0.0.1", 6443)])
     assert describe_escape(Call("libx.so", "connect", "127.0.0.1", 6443)) is None
     assert describe_escape(Call("libx.so", "connect", "127.0.0.1", 6444)) is not None
 

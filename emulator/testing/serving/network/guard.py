@@ -15,6 +15,7 @@ from typing import Any, Final
 from podwire.emulator.testing.instances.instance import CURRENT
 from podwire.emulator.testing.serving import audit
 from podwire.emulator.testing.serving.files import native
+from podwire.emulator.testing.serving.network.entrances import admit
 from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.network.pod import host_text, known_addresses
 from podwire.emulator.testing.serving.network.processes import (
@@ -35,14 +36,6 @@ EVENTS: Final = (
 LOCAL_TOOL_USERS: Final = frozenset({"ctypes.util", "platform", "uuid"})
 # These modules fork only in order to run another program, as ``os.spawnv`` does.
 PROGRAM_STARTERS: Final = frozenset({"os"})
-
-# The API server of each ``serve`` block, and the port of each ``url()``.
-ENTRANCES: Final[list[tuple[str, int]]] = []
-
-
-def is_entrance(address: Any) -> bool:
-    """Whether a ``Cluster`` handed out this host address, which stays reachable from pods."""
-    return isinstance(address, tuple) and address[:2] in ENTRANCES
 
 
 def is_internet(sock: Any) -> bool:
@@ -65,7 +58,7 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
         native.note_event(event, args[0])
     elif event in SOCKET_EVENTS:
         sock, address = args
-        if is_internet(sock) and address is not None and not is_entrance(address):
+        if is_internet(sock) and address is not None and not admit(instance, address):
             raise rejected(instance, f"{event}() for {address!r} on a plain socket")
     elif event in LOOKUP_EVENTS:
         if not known_addresses(host_text(args[0])):

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from podwire.emulator.testing.serving import strictness
-from podwire.emulator.testing.serving.network.guard import ENTRANCES, install_guard
+from podwire.emulator.testing.serving.network.entrances import ENTRANCES, api_entrance
+from podwire.emulator.testing.serving.network.guard import install_guard
 from podwire.emulator.testing.serving.network.libraries import LIBRARIES
 from podwire.emulator.testing.serving.network.loop_hooks import LOOP
 from podwire.emulator.testing.serving.network.native_code import checking_native_code
@@ -27,7 +28,7 @@ def intercepting(api_server: str) -> Generator[None]:
     ``api_server`` is the URL that the ``Cluster`` object and its kubeconfig use.
     """
     loop, url = asyncio.get_running_loop(), urlsplit(api_server)
-    address = (url.hostname or "", url.port or 0)
+    entrance = api_entrance(url.hostname or "", url.port or 0)
     strictness.is_strict()  # rejects an invalid value before any code is served
     install_guard()
     with (
@@ -37,9 +38,9 @@ def intercepting(api_server: str) -> Generator[None]:
         LOOP.installed(loop),
         checking_native_code(),
     ):
-        ENTRANCES.append(address)
+        ENTRANCES.append(entrance)
         try:
             yield
         finally:
-            ENTRANCES.remove(address)
+            ENTRANCES.remove(entrance)
             discard_dead_sockets()

@@ -18,8 +18,9 @@ from podwire.emulator.testing.instances.instance import (
 )
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import endpoints
+from podwire.emulator.testing.serving.network.entrances import admit
 from podwire.emulator.testing.serving.network.errors import rejected
-from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.guard import is_internet
 from podwire.emulator.testing.serving.network.options import NODELAY
 from podwire.emulator.testing.serving.network.plain_sockets import own_socket, plain_socket
 from podwire.emulator.testing.serving.network.pod import (
@@ -94,7 +95,7 @@ async def _getnameinfo(instance: Instance, _: Hook, sockaddr: Any, flags: int = 
 async def _sock_connect(
     instance: Instance, original: Hook, sock: socket.socket, address: Any
 ) -> None:
-    if not is_internet(sock) or is_entrance(address):
+    if not is_internet(sock) or admit(instance, address):
         await _on_host(original(sock, address))
     elif sock.type != socket.SOCK_STREAM:
         raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
@@ -113,7 +114,7 @@ async def _create_connection(
     sock = options.get("sock")
     if sock is not None and plain_socket(sock) is not None:
         transport = _take_connection(instance, sock)
-    elif is_entrance((host, port) if sock is None else sock.getpeername()):
+    elif admit(instance, (host, port) if sock is None else sock.getpeername()):
         return await _on_host(original(protocol_factory, host, port, **options))
     elif sock is not None:
         # A socket that was connected on the host is rejected when served code sends on it.

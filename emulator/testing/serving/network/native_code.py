@@ -31,13 +31,13 @@ from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving import strictness
+from podwire.emulator.testing.serving.network.entrances import admit, find_entrance
 from podwire.emulator.testing.serving.network.errors import (
     RUN,
     is_first_report,
     rejected,
     warn_once,
 )
-from podwire.emulator.testing.serving.network.guard import is_entrance
 from podwire.emulator.testing.serving.network.pod import known_addresses
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ _BLOCKS: Final[list[None]] = []
 
 def describe_escape(call: Call) -> str | None:
     """Return how a call would use the host's network, or None if it is harmless."""
-    if call.host is None or is_entrance((call.host, call.port)):
+    if call.host is None or find_entrance((call.host, call.port)):
         return None
     if call.function == "getaddrinfo" and known_addresses(call.host):
         return None
@@ -97,7 +97,9 @@ def _allows(call: Call) -> bool:
     if call.is_background:
         return _allows_in_background(call, threading.get_native_id())
     instance = _note_user(call.library)
-    if instance is None or (what := describe_escape(call)) is None:
+    if instance is None or admit(instance, (call.host, call.port)):
+        return True
+    if (what := describe_escape(call)) is None:
         return True
     if not _rejects():
         _warn(instance, what)
@@ -107,12 +109,14 @@ def _allows(call: Call) -> bool:
 
 
 def _allows_in_background(call: Call, thread: int) -> bool:
+    instance = _USERS.get(call.library)
+    if instance is not None and admit(instance, (call.host, call.port)):
+        return True
     if (what := describe_escape(call)) is None:
         return True
     was_for_pod = _ATTEMPTS.get((thread, call))
     if was_for_pod:
         return False
-    instance = _USERS.get(call.library)
     if instance is not None and not _rejects():
         _warn(instance, what)
         return True

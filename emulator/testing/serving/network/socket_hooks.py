@@ -12,8 +12,9 @@ from podwire.emulator.testing.instances.instance import CURRENT, in_pods
 from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import blocking_sockets
 from podwire.emulator.testing.serving.network import options as socket_options
+from podwire.emulator.testing.serving.network.entrances import admit, find_entrance
 from podwire.emulator.testing.serving.network.errors import crossed
-from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.guard import is_internet
 from podwire.emulator.testing.serving.network.plain_sockets import (
     EARLY_OPTIONS,
     PLAIN_SOCKETS,
@@ -69,7 +70,7 @@ def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
     instance = CURRENT.get()
     if instance is None or not is_internet(sock) or sock.type not in PROTOCOLS:
         return None
-    return None if is_entrance(address) and plain_socket(sock) is None else instance
+    return None if find_entrance(address) and plain_socket(sock) is None else instance
 
 
 def _bind(instance: Instance, original: Hook, sock: socket.socket, address: Any) -> None:
@@ -193,12 +194,16 @@ def _send(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> An
 
 
 def is_foreign(sock: object) -> bool:
-    """Whether the calling code may not send on a socket: another pod or the test connected it."""
+    """Whether the calling code may not send on a socket: another pod or the test connected it.
+
+    Served code may send on any connection to an entrance, and gets a warning.
+    """
     user = CURRENT.get()
     if (user is None and not PLAIN_SOCKETS) or not isinstance(sock, socket.socket):
         return False
-    owner = _owner(sock)
-    return owner is not user and (owner is not None or (is_internet(sock) and _reaches_host(sock)))
+    if (owner := _owner(sock)) is not None:
+        return owner is not user
+    return user is not None and is_internet(sock) and _reaches_host(user, sock)
 
 
 def _owner(sock: socket.socket) -> Instance | None:
@@ -206,9 +211,9 @@ def _owner(sock: socket.socket) -> Instance | None:
     return None if plain is None else plain.instance
 
 
-def _reaches_host(sock: socket.socket) -> bool:
+def _reaches_host(user: Instance, sock: socket.socket) -> bool:
     try:
-        return not is_entrance(sock.getpeername())
+        return not admit(user, sock.getpeername())
     except OSError:  # not connected: sending fails, or the audit hook sees its address
         return False
 

@@ -1,0 +1,25 @@
+"""The API client of a ``Cluster`` object in real time."""
+
+from __future__ import annotations
+
+import contextvars
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.client.rest import RestClient
+
+if TYPE_CHECKING:
+    import aiohttp
+
+# Also set in the task in which aiohttp sends a request's body.
+IS_CLUSTER_REQUEST: Final = contextvars.ContextVar("podwire_cluster_request", default=False)
+
+
+class ClusterClient(RestClient):
+    """Marks its requests, which are the test's even if served code calls ``session`` or ``cut``."""
+
+    async def _send(self, *args: Any, **options: Any) -> aiohttp.ClientResponse:
+        IS_CLUSTER_REQUEST.set(True)
+        try:
+            return await super()._send(*args, **options)
+        finally:
+            IS_CLUSTER_REQUEST.set(False)  # reset() fails if another context finalizes this call
