@@ -6,6 +6,8 @@ import contextlib
 import weakref
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
+from podwire.emulator.base.owner import CURRENT_OWNER
+
 if TYPE_CHECKING:
     import asyncio
     import ssl as ssl_module
@@ -85,9 +87,16 @@ class ServerNetwork:
             if ssl is not None and via.tls is not None:
                 ssl, server_hostname = via.tls, via.name
         if server is not None and self._is_emulated(server.ip):
-            return await self._network.create_connection(
-                factory, server.ip, server.port, ssl=ssl, server_hostname=server_hostname
-            )
+            # The socket is a daemon's, even if a container's task has caused the request.
+            caller = CURRENT_OWNER.get()
+            CURRENT_OWNER.set(None)
+            try:
+                return await self._network.create_connection(
+                    factory, server.ip, server.port, ssl=ssl, server_hostname=server_hostname
+                )
+            finally:
+                if caller is not None:
+                    CURRENT_OWNER.set(caller)
         if server is not None and server.socket:
             # It is not there while the server starts again: then its port lets clients wait.
             with contextlib.suppress(OSError):
