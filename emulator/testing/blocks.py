@@ -140,8 +140,9 @@ def fault(
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
         check_switches(one_way=options.get("one_way"), one=options.get("one"))
+        check_switches(warn_if_missed=options.get("warn_if_missed"))
         words = [repr(each) for each in args[1:]]
-        words += [f"{name}={value!r}" for name, value in options.items()]
+        words += [f"{key}={value!r}" for key, value in options.items() if key != "warn_if_missed"]
         note = f"(active fault: {method.__name__}({', '.join(words)}))"
         return Block(method.__name__, method(*args, **options), note, args[0])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import os
@@ -14,6 +15,7 @@ from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.cluster.faults import disruptions
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
+from podwire.emulator.cluster.faults.misses import Period
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
@@ -174,6 +176,7 @@ class ClusterFaults(ClusterObjects):
         *,
         one_way: bool = False,
         namespace: str = "default",
+        warn_if_missed: bool = True,
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
@@ -186,10 +189,14 @@ class ClusterFaults(ClusterObjects):
         ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
 
         The block receives an ``InjectedFault``, which counts the packets that the fault matches.
+        If your programs send packets and the fault matches none, a ``RuntimeWarning`` names their
+        path, unless you pass ``warn_if_missed=False``.
 
         Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
-        return self._inject_link("cut", near, far, one_way=one_way, namespace=namespace)
+        return self._inject_link(
+            "cut", near, far, warn_if_missed, one_way=one_way, namespace=namespace
+        )
 
     @fault
     def impair(
@@ -208,6 +215,7 @@ class ClusterFaults(ClusterObjects):
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
+        warn_if_missed: bool = True,
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Degrade a link during an ``async with`` block, like ``podwire impair``.
 
@@ -218,7 +226,8 @@ class ClusterFaults(ClusterObjects):
         bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
         pods on at least one side.  The value 0 disables each setting.  The effects of nested
         blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
-        ``"500kbit"``.  The block receives an ``InjectedFault``, as for ``cut``.
+        ``"500kbit"``.  The block receives an ``InjectedFault``, and ``warn_if_missed`` applies, as
+        for ``cut``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
         set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and with other
@@ -232,7 +241,7 @@ class ClusterFaults(ClusterObjects):
         if warning := ineffective_setting(impairment):
             show_warning(warning, RuntimeWarning, stacklevel=3)
         return self._inject_link(
-            "impair", near, far, one_way=one_way, namespace=namespace, **settings
+            "impair", near, far, warn_if_missed, one_way=one_way, namespace=namespace, **settings
         )
 
     async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
@@ -273,7 +282,7 @@ class ClusterFaults(ClusterObjects):
 
     @contextlib.asynccontextmanager
     async def _inject_link(
-        self, name: str, near: str, far: str | None, /, **options: object
+        self, name: str, near: str, far: str | None, warn_if_missed: bool, /, **options: object
     ) -> AsyncGenerator[InjectedFault]:
         """Keep a link fault active during the block, and count its packets."""
         injector, faults = await self._plan(name, near, far, options)
@@ -281,10 +290,18 @@ class ClusterFaults(ClusterObjects):
         injected = await counted_faults.prepare([e for e in faults if isinstance(e, LinkFault)])
         async with self._active(injector, faults):
             counted_faults.begin(injected)
+            began_at = cluster_time()
             try:
                 yield injected
+            except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
+                warn_if_missed = False  # the block has not sent all that it was meant to
+                raise
             finally:
                 await counted_faults.end(injected)
+                if warn_if_missed:
+                    has_others = self._journal.count_faults_since(began_at) > 1
+                    period = Period(cluster_time() - began_at, has_others)
+                    counted_faults.warn_if_missed(injected, period)
 
     async def _plan(
         self, name: str, near: str, far: str | None, options: dict[str, object]
@@ -491,7 +508,9 @@ class ClusterFaults(ClusterObjects):
             self._disrupted.add(workload)
 
     @fault
-    def schedule(self, timetable: Timetable) -> AbstractAsyncContextManager[None]:
+    def schedule(
+        self, timetable: Timetable, *, warn_if_missed: bool = True
+    ) -> AbstractAsyncContextManager[None]:
         """Inject faults at scheduled times during an ``async with`` block.
 
         ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
@@ -501,7 +520,8 @@ class ClusterFaults(ClusterObjects):
         arguments, in the command line's units.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
-        that one has been healed, which can be later than ``at``.
+        that one has been healed, which can be later than ``at``.  ``warn_if_missed`` applies to
+        each ``cut`` and ``impair``, except those of a replay file, which never warn.
 
         If the file is a replay file of the fault search, a pytest test in virtual time that passes
         is repeated with the file's seed and with nearby faults.
@@ -516,7 +536,10 @@ class ClusterFaults(ClusterObjects):
             replacement = self._chaos.on_schedule(os.fspath(timetable))
             if replacement is not None:
                 return replacement
-        return schedules.keep_schedule(self, entries, self._machines.node_name, self._injector)
+        warns = warn_if_missed and not schedules.is_replay(timetable)
+        return schedules.keep_schedule(
+            self, entries, self._machines.node_name, self._injector, warn_if_missed=warns
+        )
 
     @fault
     @contextlib.asynccontextmanager

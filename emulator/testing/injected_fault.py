@@ -8,14 +8,17 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.base.commands import how_to_restart
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.faults.counts import Ledger, read_in_process, read_tallies
+from podwire.emulator.cluster.faults.misses import describe_miss
 from podwire.emulator.host.control.in_process import InProcess
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.cluster.faults.counts import Reading
+    from podwire.emulator.cluster.faults.misses import Period
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import LinkFault
@@ -53,6 +56,8 @@ class InjectedFault:
         self._faults = tuple(faults)
         self._ledger = Ledger()
         self._is_active = True
+        # Whether an enclosing block has an equal fault, with which this one shares its tallies.
+        self._is_repeated = False
         # The user's packets and the cluster's: before the block, and the highest sums so far.
         self._before = self._highest = (0, 0)
 
@@ -107,7 +112,7 @@ class CountedFaults:
         # Nodes keep one tally for equal faults.
         if any(fault in each._faults for each in self._active for fault in faults):
             injected._add(await _read(self._machines))
-            injected._before = injected._highest
+            injected._before, injected._is_repeated = injected._highest, True
         return injected
 
     def begin(self, injected: InjectedFault) -> None:
@@ -128,6 +133,24 @@ class CountedFaults:
         finally:
             injected._is_active = False
             self._active.remove(injected)
+
+    def warn_if_missed(self, injected: InjectedFault, period: Period) -> None:
+        """Warn if the user's traffic went past the fault of a block that has ended."""
+        if injected._is_repeated or injected._highest[0]:
+            return
+        try:
+            status = self._machines.initial_status
+        except UsageError:
+            return  # the cluster has stopped during the block
+        misses = [
+            describe_miss(each, injected._ledger, status, period) for each in injected._faults
+        ]
+        if misses and all(misses):
+            show_warning(
+                f"the fault '{injected}' matched none of the test's packets, whose path was:\n"
+                f"{misses[0]}.\nIf that is intended, pass warn_if_missed=False.",
+                RuntimeWarning,
+            )
 
 
 async def _read(machines: Machines) -> Reading | None:

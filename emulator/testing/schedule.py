@@ -95,7 +95,13 @@ def is_inline(source: str) -> bool:
     return "\n" in source or source.startswith(("- ", "[{", "[]"))
 
 
-def _load(source: str | os.PathLike[str]) -> object:
+def is_replay(timetable: Timetable) -> bool:
+    """Return whether a valid timetable is a replay file, whose faults a search has drawn."""
+    return isinstance(timetable, str | os.PathLike) and isinstance(_document(timetable)[1], Mapping)
+
+
+def _document(source: str | os.PathLike[str]) -> tuple[str, object]:
+    """Return the name of a source for errors, and its YAML document."""
     is_text = isinstance(source, str) and is_inline(source)
     where = "schedule" if is_text else os.fspath(source)
     text = str(source) if is_text else read_text_file(where)
@@ -107,7 +113,11 @@ def _load(source: str | os.PathLike[str]) -> object:
         raise UsageError(
             f"{where}: expected one YAML document, got {len(documents)}; remove the '---' lines"
         )
-    document = documents[0] if documents else []
+    return where, documents[0] if documents else []
+
+
+def _load(source: str | os.PathLike[str]) -> object:
+    where, document = _document(source)
     if not isinstance(document, Mapping) or "faults" not in document:
         return document
     faults = faults_with_blocks(document["faults"])  # of a replay file
@@ -320,10 +330,15 @@ async def wait_for(event: asyncio.Event, seconds: float | None) -> None:
 
 
 async def inject(
-    cluster: ClusterFaults, entry: Entry, while_active: Callable[[], Awaitable[object]]
+    cluster: ClusterFaults,
+    entry: Entry,
+    while_active: Callable[[], Awaitable[object]],
+    *,
+    warn_if_missed: bool = False,
 ) -> None:
     """Inject an entry's fault now; if it lasts, heal it when ``while_active`` has returned."""
-    injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options)
+    switches = {"warn_if_missed": warn_if_missed} if entry.kind.name in ("cut", "impair") else {}
+    injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options, **switches)
     if entry.kind.lasts:
         async with injecting:
             await while_active()
@@ -337,6 +352,8 @@ async def keep_schedule(
     entries: list[Entry],
     canonical: Callable[[str], str],
     injector: Callable[[], Awaitable[Injector]],
+    *,
+    warn_if_missed: bool,
 ) -> AsyncGenerator[None]:
     """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node."""
     first = await injector()
@@ -352,7 +369,9 @@ async def keep_schedule(
         if not over.is_set():
             if entry in unresolved:
                 unresolved.remove(entry)
-            await inject(cluster, entry, lambda: wait_for(over, entry.lasts_s))
+            await inject(
+                cluster, entry, lambda: wait_for(over, entry.lasts_s), warn_if_missed=warn_if_missed
+            )
         healed[index].set()
 
     with single_error(), cluster._journal.block("schedule"):

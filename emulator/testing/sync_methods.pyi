@@ -188,6 +188,7 @@ class SyncMethods:
         *,
         one_way: bool = False,
         namespace: str = "default",
+        warn_if_missed: bool = True,
     ) -> AbstractContextManager[InjectedFault]:
         """Partition nodes or pods during a ``with`` block, like ``podwire cut``.  See ``Cluster.cut``."""
 
@@ -207,6 +208,7 @@ class SyncMethods:
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
+        warn_if_missed: bool = True,
     ) -> AbstractContextManager[InjectedFault]:
         """Degrade a link during a ``with`` block, like ``podwire impair``.  See ``Cluster.impair``."""
 
@@ -268,7 +270,12 @@ class SyncMethods:
     def drain(self, node: str) -> AbstractContextManager[None]:
         """Drain a node like ``kubectl drain``, and uncordon it when the ``with`` block exits.  See ``Cluster.drain``."""
 
-    def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
+    def schedule(
+        self,
+        timetable: Timetable,
+        *,
+        warn_if_missed: bool = True,
+    ) -> AbstractContextManager[None]:
         """Inject faults at scheduled times during a ``with`` block.  See ``Cluster.schedule``."""
 
     def sysctl(self, node: str, name: str, value: object) -> AbstractContextManager[None]:

@@ -8,23 +8,27 @@ address.  The meter changes nothing, sets no timer and draws no random number.
 
 from __future__ import annotations
 
+import copy
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.fault_counts.flows import FlowLog, is_activity
 from podwire.agents.node.fault_counts.ownership import Ownership
 from podwire.agents.node.fault_counts.tunnels import Tunnels, segments_of
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import machines, to_json
-from podwire.emulator.net.stack.packet import DropReason, Packet
+from podwire.emulator.net.stack.packet import TCP, UDP, DropReason, Packet
+from podwire.emulator.net.wire import ethernet, ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
-    from podwire.emulator.net.faults import Impairment, LinkFault
+    from podwire.emulator.net.faults import Impairment, LinkFault, Target
     from podwire.emulator.net.stack.devices.underlay import Egress
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Drop
 
 # Destinations of stranded packets in one tally; a node's pods rarely have a tenth as many peers.
@@ -41,13 +45,15 @@ _STRANDING: Final = frozenset(
 class Tally:
     """The counts of one fault since the time ``since``."""
 
-    def __init__(self, fault: LinkFault, since: float) -> None:
+    def __init__(self, fault: LinkFault, since: float, ownership: Ownership) -> None:
         self.fault = fault
         self.since = since
         self.packets = 0
         self.cluster_packets = 0
         # Only for a fault between machines: the user's stranded packets, by destination.
         self.stranded: Counter[int] = Counter()
+        self.has_probes = False
+        self.flows = FlowLog(fault, ownership)
 
     def add(self, count: int, *, is_users: bool) -> None:
         """Count packets that the fault has matched."""
@@ -58,8 +64,7 @@ class Tally:
 
     def copy(self) -> Tally:
         """Return a tally with the same counts."""
-        other = Tally(self.fault, self.since)
-        other.packets, other.cluster_packets = self.packets, self.cluster_packets
+        other = copy.copy(self)
         other.stranded = self.stranded.copy()
         return other
 
@@ -70,7 +75,10 @@ class Tally:
             "since": self.since,
             "packets": self.packets,
             "cluster_packets": self.cluster_packets,
-            "stranded": {format_ip(ip): count for ip, count in self.stranded.items()},
+            "stranded": {format_ip(dst): count for dst, count in self.stranded.items()},
+            "has_probes": self.has_probes,
+            "flows": [] if self.packets else self.flows.to_json(),
+            "has_all_flows": self.flows.is_complete,
         }
 
 
@@ -104,7 +112,9 @@ class FaultMeter:
 
     def apply(self, faults: Iterable[LinkFault], now: float) -> None:
         """Replace the faults; those that remain keep their tallies."""
-        self._tallies = {each: self._tallies.get(each) or Tally(each, now) for each in faults}
+        self._tallies = {
+            each: self._tallies.get(each) or Tally(each, now, self.ownership) for each in faults
+        }
         self._at_nics = {}
         for fault, tally in self._tallies.items():
             if not fault.involves_pods:
@@ -121,7 +131,7 @@ class FaultMeter:
         # IPVS puts the addresses of all Services on a dummy device.
         unique = (each for each in own if root.device(each.dev).kind != "dummy")
         addresses = {format_ip(each.ip): "" for each in unique if each.scope == "global"}
-        addresses |= {format_ip(ip): key for ip, key in self.ownership.pods.items()}
+        addresses |= {format_ip(address): key for address, key in self.ownership.pods.items()}
         return {"tallies": [each.to_json() for each in tallies], "addresses": addresses}
 
     def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
@@ -161,6 +171,7 @@ class FaultMeter:
             for fault in faults & self._tallies.keys():
                 if not (is_arriving and inner and self._was_counted_at_sender(fault, inner)):
                     self._tallies[fault].add(count, is_users=is_users)
+                    self._tallies[fault].has_probes |= inner is not None and not is_users
 
     def _was_counted_at_sender(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether a fault with one side applies to both pods of a packet."""
@@ -168,8 +179,42 @@ class FaultMeter:
         if fault.far or applied is None or ends is None:
             return False
         return not any(
-            applied.targets(ip).isdisjoint(fault.near) for ip in (ends.client, ends.server)
+            applied.targets(end).isdisjoint(fault.near) for end in (ends.client, ends.server)
         )
+
+    def sent(self, ns: NetNs, data: bytes) -> None:
+        """See ``FaultObserver``."""
+        idle = [each for each in self._tallies.values() if not each.packets]
+        if not idle or not ip.has_header(data) or ip.is_later_fragment(data):
+            return
+        packet, ownership = Packet(data), self.ownership
+        ends = ownership.ends_of(packet) if is_activity(packet) else None
+        if ends is None or not ownership.is_users_connection(ends):
+            return
+        is_reply = packet.src != ends.client or (packet.sport not in (0, ends.client_port))
+        is_from_host = not is_reply and self._is_for_host(ns, packet)
+        for tally in idle:
+            tally.flows.add(
+                ends, is_reply=is_reply, is_from_host=is_from_host, targets=self._targets
+            )
+
+    def _is_for_host(self, ns: NetNs, packet: Packet) -> bool:
+        """Return whether a user's packet comes from a socket that relays for the host."""
+        if ns.kernel is not self._kernel:
+            return True
+        key = packet.proto, packet.src, packet.dst, packet.sport, packet.dport
+        is_of_node = ns is self._kernel.root and packet.proto in (TCP, UDP)
+        return is_of_node and not ns.sockets.has_owner(*key)
+
+    def _targets(self, address: int) -> frozenset[Target]:
+        applied = self._kernel.pod_impairments
+        return frozenset() if applied is None else applied.targets(address)
+
+    def unroutable(self, frame: bytes) -> None:
+        """See ``FaultObserver``."""
+        data = frame[ethernet.HEADER_LEN :]
+        if ip.has_header(data):
+            self._strand(Packet(data), self._tallies.values())
 
     def _dropped(self, drop: Drop, packet: object) -> None:
         if drop.reason in _STRANDING and isinstance(packet, Packet):
@@ -198,5 +243,5 @@ class FaultMeter:
         if applied is None or not fault.involves_pods or fault.far or fault.impairment.port:
             return False
         return any(
-            not applied.targets(ip).isdisjoint(fault.near) for ip in (packet.src, packet.dst)
+            not applied.targets(end).isdisjoint(fault.near) for end in (packet.src, packet.dst)
         )

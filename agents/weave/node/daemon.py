@@ -194,7 +194,11 @@ class MeshDaemon(asyncio.DatagramProtocol):
         if not self.gate.is_healthy and self._holds(self._capture, frame):
             return None
         self._mesh.now = self._loop.time()
-        drop = self._mesh.data_plane.capture(frame)
+        data_plane, device = self._mesh.data_plane, self._device
+        observer = None if device is None else device.ns.kernel.fault_observer
+        if observer is not None and data_plane.lacks_route_for(frame):
+            observer.unroutable(frame)
+        drop = data_plane.capture(frame)
         self.update_soon()
         return drop
 

@@ -4,5 +4,6 @@ A request names a kind of ``base/fault_kinds.py``.  ``checks`` rejects what is i
 cluster, ``targets`` resolves names, and ``planner`` returns the values of ``net/faults.py``.
 ``injector`` writes these to one of the ``stores``, sends them to the nodes, and stops machines.
 The ``actions``, such as a reset, happen once and store nothing.  The ``disruptions``, such as a
-drain, only call the API server.  ``counts`` reads how many packets the link faults have matched.
+drain, only call the API server.  ``counts`` reads how many packets the link faults have matched,
+and ``misses`` explains a fault that has matched none.
 """

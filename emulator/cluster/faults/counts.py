@@ -146,7 +146,11 @@ class Ledger:
         # A cut of a router's or a relay's link also separates machines that it does not name.
         is_cut = fault.impairment.loss == 100
         is_working = destination in self.latest.reports
-        return is_cut and is_working and not _separates(self._tallies, source, destination)
+        return is_cut and is_working and not self.separates(source, destination)
+
+    def separates(self, one: str, other: str) -> bool:
+        """Return whether any fault that was read loses packets between two machines."""
+        return _separates(self._tallies, one, other)
 
 
 def _separates(faults: Iterable[LinkFault], one: str, other: str) -> bool:

@@ -5,6 +5,26 @@ from __future__ import annotations
 from typing import TypedDict
 
 
+class SentFlow(TypedDict):
+    """Packets that a user's program on the node has sent; ``server`` and ``port`` are after NAT."""
+
+    # TCP, UDP or ICMP, whose ports are 0.
+    protocol: str
+    client: str
+    server: str
+    port: int
+    dialed: str
+    dialed_port: int
+    # Whether the sender is the server, and the key of its pod or "".
+    is_reply: bool
+    sender: str
+    # Whether the client stands for a program on the host.
+    is_from_host: bool
+    # For a fault on pods: whether its sides fit the packets to the server, and those from it.
+    forward: bool
+    backward: bool
+
+
 class FaultTally(TypedDict):
     """The packets that one link fault has matched on one node."""
 
@@ -17,6 +37,11 @@ class FaultTally(TypedDict):
     cluster_packets: int
     # The user's packets that had no route or no neighbor, by destination.
     stranded: dict[str, int]
+    # Whether a fault on pods has matched the cluster's IP packets, such as a kubelet's probes.
+    has_probes: bool
+    # What the user's programs have sent while ``packets`` was 0, and whether that is all.
+    flows: list[SentFlow]
+    has_all_flows: bool
 
 
 class NodeTallies(TypedDict):

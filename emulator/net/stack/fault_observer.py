@@ -9,11 +9,12 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Egress
+    from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Packet
 
 
 class FaultObserver(Protocol):
-    """Notices packets before their impairments apply; it must not change anything."""
+    """Notices the packets that link faults match or miss; it must not change anything."""
 
     def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
         """Notice a batch that a NIC sends."""
@@ -22,3 +23,9 @@ class FaultObserver(Protocol):
         self, impairments: Sequence[Impairment], packet: Packet | None, *, is_arriving: bool
     ) -> None:
         """Notice a packet that is on its way from or to a pod; None is ARP or NDP."""
+
+    def sent(self, ns: NetNs, data: bytes) -> None:
+        """Notice an IP packet that a socket has sent, after this kernel has handled it."""
+
+    def unroutable(self, frame: bytes) -> None:
+        """Notice a frame for which the program of a tap device has no route."""

@@ -320,6 +320,8 @@ class NetNs(Lookups):
             return kernel.flows.output(self, data, gso_size)
         finally:
             kernel.leave()
+            if kernel.fault_observer is not None and kernel.sandbox is None:
+                kernel.fault_observer.sent(self, data)
 
     def send(self, packet: Packet, oif: str = "") -> Drop | None:
         """Send a locally made packet through every layer."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import urllib.request
+
 import pytest
 
 import podwire
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -22,3 +25,20 @@ def test_a_count_is_current_and_outlasts_a_hung_and_a_crashed_node() -> None:
             with cluster.crash("node-1"):
                 assert fault.packets == 12
         assert fault.packets == 12
+
+
+def test_requests_through_the_hosts_entrance_miss_a_cut_of_the_client() -> None:
+    with podwire.SyncCluster(nodes=2) as cluster:
+        cluster.apply(ROOT / "examples/hello.yaml")
+        cluster.wait("pod/client")
+        cluster.until(lambda: cluster.trace("client", "web:80"))
+        url = cluster.url("web")
+        with (
+            pytest.warns(RuntimeWarning, match="matched none") as shown,
+            cluster.cut("client", "web"),
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as response,
+        ):
+            assert response.status == 200
+    [text] = [str(each.message) for each in shown]
+    assert "the host, through its entrance on node-0 → pod default/web on node-1" in text
+    assert "url()" in text

@@ -106,11 +106,9 @@ def test_packets_count_after_neighbors_and_routes_are_gone(network: str, side: s
         async with pair.cluster.cut(side) as fault:
             await asyncio.sleep(200)
             await pair.ping(30)
-            before = fault.packets
-            await pair.ping(4)
-            assert fault.packets - before == 4
+            assert fault.packets == 30
             await asyncio.sleep(10)
-            assert fault.packets - before == 4
+            assert fault.packets == 30
 
     run(test, network=network)
 
@@ -157,6 +155,24 @@ def test_a_kubelets_probes_are_the_clusters_and_a_nodes_shell_is_the_users() -> 
             assert fault.packets >= 6
 
     run(test)
+
+
+@pytest.mark.parametrize("network", ["flannel", "calico", "gossip", "weave"])
+def test_daemons_and_system_pods_send_none_of_the_users_packets(network: str) -> None:
+    async def main() -> None:
+        async with podwire.Cluster(nodes=2, network=network, time="virtual") as cluster:
+            async with (
+                cluster.impair("node-0", delay="1ms") as first,
+                cluster.impair("node-1", delay="1ms") as second,
+            ):
+                await cluster.apply([pod("a", "node-0"), pod("b", "node-1")])
+                await asyncio.sleep(30)
+                async with cluster.crash("a"), cluster.cut("node-1") as cut:
+                    await asyncio.sleep(100)
+                await asyncio.sleep(60)
+            assert (first.packets, second.packets, cut.packets) == (0, 0, 0)
+
+    podwire.run(main, time="virtual", seed=1)
 
 
 def test_a_batch_counts_by_its_segments() -> None:

@@ -73,6 +73,10 @@ class DataPlane:
         detail = f"weave knows the source {format_mac(source)} at the peer {format_name(peer)}"
         return Drop(DropReason.MAC_INVALID_SOURCE, detail)
 
+    def lacks_route_for(self, frame: bytes) -> bool:
+        """Return whether a frame from the bridge is for a pod at an unreachable peer."""
+        return self.switch.lacks_route_to(ethernet.destination(frame))
+
     def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
         """Take a datagram; one that is not from a neighbour is ignored."""
         link = self._links.get(data[:NAME_SIZE])

@@ -44,6 +44,8 @@ class Switch:
         self._own = own.to_bytes(6, "big")
         self._routes = routes
         self.macs: dict[bytes, KnownMac] = {}
+        # The addresses at peers that are gone; at most ``MAX_MACS``.
+        self._lost: set[bytes] = set()
 
     def capture(self, frame: bytes, now: float, only_to: int | None = None) -> list[Copy]:
         """Take a frame from the node's bridge; a broadcast can be limited to one peer."""
@@ -88,6 +90,8 @@ class Switch:
             self.forget_old(now)
             if len(self.macs) >= MAX_MACS:
                 return
+        if known is None:
+            self._lost.discard(mac)
         self.macs[mac] = KnownMac(peer, now)
 
     def _unicast(self, source: bytes, destination: bytes, frame: bytes) -> list[Copy]:
@@ -110,4 +114,13 @@ class Switch:
     def forget_peer(self, name: int) -> None:
         """Forget all addresses at a peer that is gone."""
         peer = name.to_bytes(6, "big")
-        self.macs = {mac: known for mac, known in self.macs.items() if known.peer != peer}
+        lost = {mac for mac, known in self.macs.items() if known.peer == peer}
+        self._lost = lost if len(self._lost) + len(lost) > MAX_MACS else self._lost | lost
+        self.macs = {mac: known for mac, known in self.macs.items() if mac not in lost}
+
+    def lacks_route_to(self, mac: bytes) -> bool:
+        """Return whether an address was last seen at another peer, which is unreachable."""
+        if mac not in self.macs:
+            return mac in self._lost
+        peer = self.remote_peer_of(mac)
+        return peer is not None and peer not in self._routes.unicast
