@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.graphs.exchange_formats import parse_graph
 from podwire.emulator.net.graphs.file_format import MAX_UNUSED_LENGTH, format_topology
+from tests.support.guide_sections import listing, section
 
 EDGES = (("a", "b"), ("b", "c"))
 
@@ -136,3 +137,9 @@ def test_the_warning_is_one_short_line_of_text() -> None:
     assert "and 188 more have no effect" in graph.unused
     assert graph.unused.isprintable()
     assert len(graph.unused) <= MAX_UNUSED_LENGTH
+
+
+def test_the_manuals_example_has_its_warning() -> None:
+    place = ("topologies", "Unused measurements")
+    beginning = parse_graph(listing("csv", *place), "links.csv").unused.partition(";")[0]
+    assert f"begins with `{beginning}`" in section(*place)
