@@ -16,16 +16,20 @@ if TYPE_CHECKING:
 _PREDICTABLE_SNAT: Final = re.compile(r" -j (MASQUERADE|SNAT)(?!\S)(?!.*--random-fully)")
 
 
+def _nat_rules(ns: NetNs) -> str:
+    """Return the nat tables of both IP versions, as iptables-save prints them."""
+    filters = filter(None, (ns.netfilter, ns.netfilter.v6))
+    return "".join(run_iptables_save(each, ("-t", "nat")).stdout for each in filters)
+
+
 def obstacle(incident: str, ns: NetNs, *, has_cluster_dns: bool) -> str:
     """Return the reason, or "" if packets can trigger the incident."""
     if incident == DNS_RACE and not has_cluster_dns:
         return "pods use no DNS Service"
     if incident == INVALID_RESET and ns.sysctl.get(TCP_BE_LIBERAL):
         return "nf_conntrack_tcp_be_liberal is set"
-    if incident == SNAT_RACE:
-        rules = run_iptables_save(ns.netfilter, ("-t", "nat")).stdout
-        if not _PREDICTABLE_SNAT.search(rules):
-            return "there is no MASQUERADE or SNAT rule without --random-fully"
+    if incident == SNAT_RACE and not _PREDICTABLE_SNAT.search(_nat_rules(ns)):
+        return "there is no MASQUERADE or SNAT rule without --random-fully"
     if incident == VXLAN_CHECKSUM:
         devices = [each for each in ns.devices.values() if each.kind == "vxlan"]
         if not devices:

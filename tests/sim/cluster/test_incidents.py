@@ -137,3 +137,12 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
             pass
         await asyncio.sleep(10)
         assert reset in await sh("node-0", download)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=1, dns=False, ip_family="dual")
+async def test_an_ipv6_rule_permits_the_snat_race(podwire_cluster: Cluster, recwarn) -> None:
+    rule = "-t nat -I POSTROUTING -p udp -j MASQUERADE"
+    await podwire_cluster.exec("node-0", "ip6tables", *rule.split(), check=True)
+    async with podwire_cluster.incident("snat-race"):
+        assert not recwarn.list
