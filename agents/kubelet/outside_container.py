@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.container import Container
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Callable
 
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
@@ -23,6 +24,12 @@ class OutsideContainer(Container):
     def program(self) -> Program:
         """Return a program that only counts signals, because the real one runs elsewhere."""
         return self._count_signals
+
+    def kill(self, running: asyncio.Task[int]) -> None:
+        """Also close the sockets of a frozen program, whose unread input is still in the kernel."""
+        if self.is_frozen and self.sandbox.netns and self.role.behavior.exact_faults:
+            self.network.descriptors.release_all()
+        super().kill(running)
 
     async def _count_signals(self, ctx: ContainerContext) -> int:
         while True:

@@ -14,7 +14,7 @@ Each may have ``family``, which is ``socket.AF_INET`` or ``AF_INET6``.
 
 The response is a map with the addresses, or with ``errno`` or ``gai`` and ``text``.  When the
 program closes its connection, or exits, its socket is closed; when the socket's namespace loses its
-programs, the serving task is cancelled and the program sees a reset.
+programs, the serving task is cancelled: the program sees a reset, and its peer end of file.
 """
 
 from __future__ import annotations
@@ -202,8 +202,11 @@ async def _join(
     try:
         while (received := await read_frame(reader)) is not None:
             await connection.handle(received)
-    except (asyncio.CancelledError, PeerError):
-        connection.transport.abort()
+    except (asyncio.CancelledError, PeerError) as error:
+        if isinstance(error, PeerError):
+            connection.transport.abort()
+        else:
+            connection.transport.release()
         writer.write(frame(Kind.RESET, [linux.ECONNRESET, "Connection reset by peer"]))
         raise
     finally:

@@ -46,8 +46,6 @@ STEPS = {
     "removing": ("terminate a x",),
     "blocking": ("terminate",),
 }
-# In real time, the node resets the connections of a frozen pod, and at the end of a grace period.
-RESET_IN_REAL_TIME = ("stop kill", "a terminate a expire")
 
 
 class Result(NamedTuple):
@@ -239,6 +237,4 @@ def test_served_code_ends_like_a_process(running: Cluster, tmp_path: Path, progr
 
     expected = {steps: asyncio.run(as_process(program, steps, disk)) for steps in STEPS[program]}
     assert podwire.run(simulated, time="virtual") == expected
-    for steps in expected.keys() & RESET_IN_REAL_TIME:
-        expected[steps] = expected[steps]._replace(end="RST")
     assert podwire.run(lambda: in_pods(running)) == expected
