@@ -39,6 +39,8 @@ class ProgramFaults:
         self._faults: dict[str, ProcessFault] = {}
         # Programs that are stopped because their pod does not run.
         self.held: set[str] = set()
+        # Programs that hang because their whole node does.
+        self._frozen: set[str] = set()
         # By program: the reports of readiness that wait for ``report``.
         self._deferred: dict[str, list[Callable[[str], None]]] = {}
         # Gets the name of a program whose crash has ended.
@@ -66,8 +68,12 @@ class ProgramFaults:
                 self.on_healed(name)
 
     def _update(self, name: str) -> None:
-        stopped = ProcessFault(STOP, program=name)
-        self.unit(name).set_fault(stopped if name in self.held else self._faults.get(name))
+        fault = self._faults.get(name)
+        if name in self.held:
+            fault = ProcessFault(STOP, program=name)
+        elif name in self._frozen and not self.is_crashed(name):
+            fault = ProcessFault(HANG, self._node, name)
+        self.unit(name).set_fault(fault)
 
     def has_fault(self, name: str) -> bool:
         """Return whether a fault affects a program."""
@@ -83,6 +89,14 @@ class ProgramFaults:
             self.held.add(name)
         else:
             self.held.discard(name)
+        self._update(name)
+
+    def freeze(self, name: str, *, is_frozen: bool) -> None:
+        """Make a program hang without a fault, or let it resume."""
+        if is_frozen:
+            self._frozen.add(name)
+        else:
+            self._frozen.discard(name)
         self._update(name)
 
     def defer_report(self, name: str) -> None:

@@ -26,7 +26,7 @@ from podwire.emulator.base.installation import podwire_command
 from podwire.emulator.cli.components.recorder import Recorder
 from podwire.emulator.cluster.state.start_records import RecordFiles
 from podwire.emulator.cluster.state.switches import mark_stopped, short_address
-from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
+from podwire.emulator.cluster.supervisor.slowness import run_s
 
 if TYPE_CHECKING:
     import logging
@@ -172,7 +172,7 @@ class FaultSwitch:
                         await node.crash()
         self.take_effect()
         while self._fault is fault and fault.delay_s:
-            await asyncio.sleep(max(MIN_RUN_S, fault.delay_s * RUNS_FOR))
+            await asyncio.sleep(run_s(fault.delay_s))
             self._freeze(fault)
 
     def take_effect(self) -> None:

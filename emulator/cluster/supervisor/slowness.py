@@ -17,6 +17,11 @@ RUNS_FOR: Final = 0.1
 MIN_RUN_S: Final = 0.02
 
 
+def run_s(pause_s: float) -> float:
+    """Return how long a slow process runs between two pauses."""
+    return max(MIN_RUN_S, pause_s * RUNS_FOR)
+
+
 async def slow_down(pid_of: Callable[[], int], pause_s: float) -> None:
     """Stop a process for ``pause_s`` at a time, until cancelled.
 
@@ -31,4 +36,4 @@ async def slow_down(pid_of: Callable[[], int], pause_s: float) -> None:
             finally:
                 if pid_of() == pid:
                     signal_component(pid, signal.SIGCONT)
-        await asyncio.sleep(max(MIN_RUN_S, pause_s * RUNS_FOR))
+        await asyncio.sleep(run_s(pause_s))

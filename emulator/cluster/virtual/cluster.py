@@ -252,7 +252,7 @@ class VirtualCluster:
 
     def leave_world(self) -> None:
         """Remove the stopped hosts and their faults, so that another cluster can start."""
-        self.world.fabric.set_faults(())
+        self.failed.close()
         for component in self.components.values():
             self.world.fabric.remove(component.host)
 

@@ -1,22 +1,25 @@
 """Applies the faults of whole machines to simulated hosts; see ``ProcessControl``.
 
-A host that hangs or is slow keeps running, but the fabric drops or delays all its traffic, which
-looks the same to its peers.
+A host that hangs or is slow keeps running, but the fabric pauses its traffic, which looks the same
+to its peers.  A slow host has the same pauses as a slow process.  What a hanging host sends is
+dropped, because a stopped process would not have sent it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.faults import CRASH, SLOW
+from podwire.emulator.cluster.supervisor.slowness import run_s
+from podwire.emulator.net.faults import CRASH, HANG, SLOW
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 
     from podwire.emulator.cluster.virtual.hosts import Component
-    from podwire.emulator.net.faults import ProcessFault
+    from podwire.emulator.net.faults import LinkFault, ProcessFault
     from podwire.emulator.net.sim.fabric import Fabric
 
 # How often to check for new faults while a machine restarts.
@@ -36,6 +39,9 @@ class HostFaults:
         self._components = components
         self._until_ready = until_ready
         self.active: dict[str, ProcessFault] = {}
+        # For each slow machine: the timer that ends its pause, or begins the next one.
+        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._is_exact = fabric.loop.behavior.exact_faults
         self.on_change: Callable[[], None] = lambda: None
 
     async def fail(self, fault: ProcessFault) -> None:
@@ -46,14 +52,42 @@ class HostFaults:
             raise UsageError(self.active[fault.machine].with_remedy())
         self.active[fault.machine] = fault
         self._changed()
+        component = self._components[fault.machine]
         if not fault.keeps_state:
-            component = self._components[fault.machine]
             await (component.kill() if fault.kind == CRASH else component.crash())
+        elif self._is_exact and fault.kind == HANG:
+            self._fabric.pause(component.host)
+            component.set_hanging(True)
+        elif self._is_exact:
+            self._pause(component, fault.delay_s)
+
+    def _pause(self, slow: Component, pause_s: float) -> None:
+        self._fabric.pause(slow.host)
+        self._timers[slow.name] = self._fabric.loop.call_later(
+            pause_s, self._run, slow, pause_s, context=slow.host.context.copy()
+        )
+
+    def _run(self, slow: Component, pause_s: float) -> None:
+        self._fabric.unpause(slow.host)
+        self._timers[slow.name] = self._fabric.loop.call_later(
+            run_s(pause_s), self._pause, slow, pause_s
+        )
+
+    def _end(self, name: str) -> ProcessFault:
+        """Remove a machine's fault, and end its pauses."""
+        fault = self.active.pop(name)
+        if timer := self._timers.pop(name, None):
+            timer.cancel()
+        if self._is_exact and (component := self._components.get(name)):
+            self._fabric.unpause(component.host)
+            if fault.kind == HANG:
+                component.set_hanging(False)
+        return fault
 
     async def heal(self, names: Sequence[str]) -> None:
         """See ``ProcessControl``."""
         names = [name for name in names if not self._is_removed(name)]
-        ended = [self.active.pop(name) for name in names if name in self.active]
+        ended = [self._end(name) for name in names if name in self.active]
         stopped = [self._components[each.machine] for each in ended if not each.keeps_state]
         for component in stopped:
             component.start()
@@ -73,8 +107,15 @@ class HostFaults:
 
     def forget(self, name: str) -> None:
         """End the fault of a machine that was removed."""
-        self.active.pop(name, None)
+        if name in self.active:
+            self._end(name)
         self._changed()
+
+    def close(self) -> None:
+        """Remove all faults from the fabric, after the hosts have stopped."""
+        for timer in self._timers.values():
+            timer.cancel()
+        self._fabric.set_faults(())
 
     def _is_removed(self, name: str) -> bool:
         return name not in self._components or self._components[name].is_leaving
@@ -85,6 +126,12 @@ class HostFaults:
         return any(fault is not None and fault.kind != SLOW for fault in faults)
 
     def _changed(self) -> None:
-        running = (fault for fault in self.active.values() if fault.keeps_state)
-        self._fabric.set_faults(tuple(fault.as_link_fault() for fault in running))
+        self._fabric.set_faults(tuple(self._link_faults()))
         self.on_change()
+
+    def _link_faults(self) -> Iterator[LinkFault]:
+        for fault in self.active.values():
+            if fault.keeps_state and not self._is_exact:
+                yield fault.as_link_fault()
+            elif fault.kind == HANG:
+                yield dataclasses.replace(fault.as_link_fault(), one_way=True)

@@ -18,6 +18,7 @@ from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
 from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import KUBELET
 from podwire.emulator.net.sim.direct import DirectNetwork
 from podwire.emulator.net.sim.segment import Segment, SimTransport
 from podwire.emulator.net.topology import MTU
@@ -156,6 +157,11 @@ class Component:
         """Kill the component as SIGKILL does, and wait until it has stopped."""
         self.halt()
         await self.host.until_stopped()
+        # The operating system outlives a server, and refuses new connections.
+        self.host.is_up = self._site.world.loop.behavior.exact_faults
+
+    def set_hanging(self, is_hanging: bool) -> None:
+        """Stop or resume the work that needs no network; a server has none."""
 
     async def crash(self) -> None:
         """Stop the host as a power failure does: it sends nothing more."""
@@ -196,6 +202,10 @@ class NodeHost(Component):
         if self.host.is_up:
             self.node.crash()
         await self.host.until_stopped()
+
+    def set_hanging(self, is_hanging: bool) -> None:
+        """Stop or resume the kubelet, whose probes would restart the frozen containers."""
+        self.node.services.faults.programs.freeze(KUBELET, is_frozen=is_hanging)
 
     def link(
         self,

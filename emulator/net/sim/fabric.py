@@ -6,6 +6,7 @@ import asyncio
 import itertools
 from collections import defaultdict
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
@@ -32,6 +33,8 @@ SYN_WAITS_S = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
 ARP_FAILS_AFTER_S = 3.0
 # Linux' ephemeral ports.
 EPHEMERAL_PORTS = range(32768, 61000)
+# The datagrams that wait for a paused host; more are lost, as with a full socket buffer.
+MAX_WAITING_DATAGRAMS = 4096
 _ANY = ("0.0.0.0", "::", "")
 _LOOPBACK = ("127.0.0.1", "localhost", "::1")
 
@@ -83,6 +86,10 @@ class Fabric:
         self._quality: dict[tuple[str, str], LinkQuality] = {}
         self._partitions: list[LinkFault] = []
         self._faults: tuple[LinkFault, ...] = ()
+        # The paused hosts, each with the calls that deliver or send its waiting datagrams.
+        self._paused: dict[SimHost, list[Callable[[], None]]] = {}
+        # Those with data for or from a paused host, including the closed ones.
+        self._waiting_streams: dict[SimStreamTransport, None] = {}
         self._servers: dict[tuple[str, int], SimServer] = {}
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
         self._streams: dict[SimStreamTransport, None] = {}
@@ -120,6 +127,7 @@ class Fabric:
             return
         del self._hosts[host.name]
         host.is_removed = True
+        self.unpause(host)
         for address in host.addresses:
             del self._by_address[address]
         sockets = self.unix_sockets.items()
@@ -151,11 +159,37 @@ class Fabric:
         self.set_faults(self._faults)
 
     def set_faults(self, faults: tuple[LinkFault, ...]) -> None:
-        """Replace the faults that model hosts that hang or are slow; ``heal`` leaves them."""
+        """Replace the faults that model failed hosts; ``heal`` leaves them."""
         self._faults = faults
         for stream in list(self._streams):
             stream.kick()
         self._check_peers()
+
+    def pause(self, host: SimHost) -> None:
+        """Make all data to and from a host wait, as for a process that is stopped."""
+        self._paused.setdefault(host, [])
+
+    def unpause(self, host: SimHost) -> None:
+        """Deliver the data that has waited for a host, in its order."""
+        if host not in self._paused:
+            return
+        for call in self._paused.pop(host):
+            self.loop.call_soon(call, context=host.context.copy())
+        waiting, self._waiting_streams = self._waiting_streams, {}
+        for stream in waiting:
+            stream.kick()
+
+    def defers(self, stream: SimStreamTransport) -> bool:
+        """Return whether a stream must wait for a paused host; ``unpause`` then kicks it."""
+        here, there = stream.host, stream.peer_host
+        if here is there or not (here in self._paused or there in self._paused):
+            return False
+        self._waiting_streams[stream] = None
+        return True
+
+    def _defer(self, host: SimHost, call: Callable[[], None]) -> None:
+        if len(waiting := self._paused[host]) < MAX_WAITING_DATAGRAMS:
+            waiting.append(call)
 
     def _check_peers(self) -> None:
         for stream in self._streams:
@@ -400,6 +434,9 @@ class Fabric:
         if there is None or not self.is_reachable(source, there):
             self.trace.record(kind, source.name, destination_ip, size, "unreachable")
             return
+        if source in self._paused:
+            self._defer(source, partial(self.send, source, destination_ip, size, kind, deliver))
+            return
         path = (*self._impairments(source, there), self.quality(source, there).impairment())
         arriving = traverse([ImpairedLink(each, self.rng) for each in path], b"", 0.0, size)
         copies = [] if isinstance(arriving, Drop) else arriving
@@ -410,7 +447,8 @@ class Fabric:
                 delay_s + jitter_s, self._arrive, there, deliver, context=there.context.copy()
             )
 
-    @staticmethod
-    def _arrive(there: SimHost, deliver: Callable[[SimHost], None]) -> None:
-        if there.is_up:
+    def _arrive(self, there: SimHost, deliver: Callable[[SimHost], None]) -> None:
+        if there in self._paused:
+            self._defer(there, partial(self._arrive, there, deliver))
+        elif there.is_up:
             deliver(there)

@@ -201,6 +201,8 @@ class SimStreamTransport(asyncio.Transport):
             self._hold()
             return
         self._held_since = None
+        if self._fabric.defers(self):
+            return
         before = self._outgoing_bytes
         while self._outgoing and self._outgoing[0][0] <= loop.time():
             if peer._protocol is None and not (peer._closed or peer._vanished):

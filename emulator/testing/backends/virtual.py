@@ -180,6 +180,7 @@ class Simulated(Machines):
 
     async def _reach_kubelet(self, node: NodeHost) -> None:
         """Wait for a slow kubelet; raise PodwireError for one that does not respond."""
+        await self.check_working(node.name)
         unit = node.node.services.units.get(KUBELET)
         if unit is not None and unit.fault is not None:
             if not unit.gate.is_open:

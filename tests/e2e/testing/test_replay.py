@@ -236,3 +236,28 @@ def test_a_search_records_a_failure_that_is_recognized_after_edits(tmp_path: Pat
     code, out = run_pytest(second, {"test_it.py": fixed}, "-q", *options)
     assert code == 0, out
     assert "in check was not reproduced in 25 runs\n" in out
+
+
+# The ping times out only if both directions get the delay.
+SLOW_NODE = """
+    import pytest
+
+    @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+    async def test_timeout(podwire_cluster):
+        ping = ("node-0", "ping", "-c", "1", "-W", "1", "node-1")
+        await podwire_cluster.exec(*ping, check=True)
+        async with podwire_cluster.chaos(targets=["node-1"]):
+            async with podwire_cluster.slow("node-1", delay=0.7):
+                await podwire_cluster.exec(*ping, check=True)
+"""
+
+
+@pytest.mark.parametrize(("version", "result"), [(7, "1 failed"), (8, "1 passed")])
+def test_an_older_file_keeps_the_doubled_delay_of_a_slow_node(
+    tmp_path: Path, version: int, result: str
+) -> None:
+    replay = f"{{version: {version}, test: 'test_slow.py::test_timeout', seed: 0, faults: []}}"
+    files = {"test_slow.py": SLOW_NODE, "slow.yaml": replay}
+    _, out = run_pytest(tmp_path, files, "-q", "--podwire-replay=slow.yaml")
+    assert result in out, out
+    assert version == 8 or "100% packet loss" in out, out

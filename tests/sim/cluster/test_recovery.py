@@ -22,5 +22,6 @@ async def test_a_new_pod_and_service_work_soon_after_each_fault(podwire_cluster:
     long_ones = [Case(kind, "controlplane") for kind in ("poweroff", "hang")]
     for case, lasts_s in [*((each, 5.0) for each in CASES), *((x, LONG_S) for x in long_ones)]:
         recovery = await measure(podwire_cluster, case, lasts_s)
-        # After a partition, TCP waits for its next retransmission.
-        assert recovery.service_s < (10 if case.kind == "cut" else 3), (case, lasts_s)
+        # After a partition, TCP waits for its next retransmission, and refused clients back off.
+        waits = case.kind == "cut" or case == Case("crash", "controlplane")
+        assert recovery.service_s < (10 if waits else 3), (case, lasts_s)

@@ -65,7 +65,7 @@ async def test_servers_and_programs_are_down_or_slow(podwire_cluster: Cluster) -
         async with cluster.slow("dns", delay=1):
             assert 1 <= await seconds(get()) < 2.5
         async with cluster.slow("node-0", delay=0.3):
-            assert 0.6 <= await seconds(get()) < 3
+            assert 0.3 <= await seconds(get()) < 0.33
         async with cluster.crash("kube-proxy"):
             await get()  # the rules stay
             selector = (await cluster.get("service/shop"))["spec"]["selector"]
