@@ -3,10 +3,10 @@
 The data takes this path from the cluster to a page::
 
     status, machines,  ──►  poller  ──►  live  ──►  source, feeds  ──►  app/
-    objects, outcomes                     │
-                                        core/
+    objects, outcomes,                    │
+    fault_counts                        core/
 
-``poller`` takes the newest values from its four sources, and diagnoses the cluster.  ``live`` runs
+``poller`` takes the newest values from its five sources, and diagnoses the cluster.  ``live`` runs
 one poller while there are viewers, and streams to each of them the frames that the pure ``core``
 builds.  ``source`` and ``feeds`` connect the stream to servers.  ``protocol`` is a second stream,
 with the messages of the pod network's protocol, and ``packets`` a third, with the decoded packets

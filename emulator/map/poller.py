@@ -2,9 +2,9 @@
 
 The map matters most when a part of the cluster is broken, so a poll never depends on any one part.
 Background tasks keep the newest value of each source: the ``status``, the API's ``objects``, the
-state of each of the ``machines``, and the ``outcomes`` of flows.  A poll requests fresh values,
-waits a short time for them, and then works with whatever it has.  A late response counts for the
-next poll, and a machine that stays late is reported as silent.
+state of each of the ``machines``, the ``outcomes`` of flows, and the ``fault_counts``.  A poll
+requests fresh values, waits a short time for them, and then works with whatever it has.  A late
+response counts for the next poll, and a machine that stays late is reported as silent.
 
 ``core.pace`` explains how often a poll runs, and which machines it reads.
 """
@@ -31,6 +31,7 @@ from podwire.emulator.map.core.last_known import as_last_known, last_known, with
 from podwire.emulator.map.core.snapshot import Snapshot, key
 from podwire.emulator.map.core.timers import timers
 from podwire.emulator.map.core.traffic import Traffic
+from podwire.emulator.map.fault_counts import WatchedCounts
 from podwire.emulator.map.machines import WatchedMachine
 from podwire.emulator.map.objects import WatchedObjects
 from podwire.emulator.map.outcomes import WatchedOutcomes
@@ -86,6 +87,7 @@ class Poller:
         self._objects.on_change = self._object_changed
         self._owns_objects = shared_objects is None
         self._outcomes = WatchedOutcomes(transport)
+        self._counts = WatchedCounts(transport, group)
         self._machines: dict[str, WatchedMachine] = {}
         self._machine_tasks: dict[str, asyncio.Task[None]] = {}
         self._dns_reviews: dict[str, DnsReview] = {}
@@ -124,6 +126,7 @@ class Poller:
         self._topology = status.get("topology")
         self._update_connections(status)
         interval_s = self._next_interval_s()
+        self._counts.request(status)
         await self._read_machines(status, selected, is_first=is_first)
         self._reset_changed()
 
@@ -211,7 +214,7 @@ class Poller:
                 responses.append(self._objects.has_result)
         else:
             self._responses_cost_s = pace.responses_s(len(self._machines), len(responses))
-        await _wait_for_all(responses, timeout_s)
+        await _wait_for_all([*responses, self._counts.is_idle], timeout_s)
 
     def _choose_machines(self, selected: Collection[str]) -> list[WatchedMachine]:
         """Return the machines that a poll of a large cluster reads: changed, silent or selected."""
@@ -273,6 +276,7 @@ class Poller:
             timers=timers(evidence, read_at_unix, status.get("not_ready_after_s", 0.0), now),
             interval_s=interval_s,
             stale=self._staleness(evidence),
+            fault_counts=self._counts.texts,
         )
 
     def _evidence(self, status: ClusterStatus) -> Evidence:

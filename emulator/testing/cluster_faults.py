@@ -34,10 +34,11 @@ from podwire.emulator.testing.journal import cluster_time
 from podwire.emulator.testing.observed import Trace
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.base.fault_kinds import FaultKind
+    from podwire.emulator.cluster.faults.counts import FaultCount
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis import all_changes, lasting_findings, matrix
     from podwire.emulator.diagnosis.core.model.change import Change
@@ -288,7 +289,7 @@ class ClusterFaults(ClusterObjects):
         injector, faults = await self._plan(name, near, far, options)
         counted_faults = self._machines.counted_faults
         injected = await counted_faults.prepare([e for e in faults if isinstance(e, LinkFault)])
-        async with self._active(injector, faults):
+        async with self._active(injector, faults, injected._final_count):
             counted_faults.begin(injected)
             began_at = cluster_time()
             try:
@@ -315,7 +316,12 @@ class ClusterFaults(ClusterObjects):
         return injector, faults
 
     @contextlib.asynccontextmanager
-    async def _active(self, injector: Injector, faults: Sequence[Fault]) -> AsyncGenerator[None]:
+    async def _active(
+        self,
+        injector: Injector,
+        faults: Sequence[Fault],
+        count: Callable[[], FaultCount] | None = None,
+    ) -> AsyncGenerator[None]:
         if any(isinstance(each, ProcessFault) and not each.program for each in faults):
             await self._machines.counted_faults.save()
         began_at = cluster_time()
@@ -328,7 +334,9 @@ class ClusterFaults(ClusterObjects):
             await injector.add(faults)
         try:
             kills = any(isinstance(each, ProcessFault) and not each.keeps_state for each in faults)
-            with self._journal.fault("; ".join(map(str, faults)), began_at, kills=kills):
+            with self._journal.fault(
+                "; ".join(map(str, faults)), began_at, kills=kills, count=count
+            ):
                 yield
         finally:
             await (await self._injector()).heal(faults)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.shown_warnings import show_warning
-from podwire.emulator.cluster.faults.counts import Ledger, read_in_process, read_tallies
+from podwire.emulator.cluster.faults.counts import FaultCount, Ledger, read_in_process, read_tallies
 from podwire.emulator.cluster.faults.misses import describe_miss
 from podwire.emulator.host.control.in_process import InProcess
 
@@ -86,6 +86,15 @@ class InjectedFault:
                 f"{how_to_restart()}"
             )
         return self._highest[0] - self._before[0], self._highest[1] - self._before[1]
+
+    def _final_count(self) -> FaultCount:
+        """Return the count of a block that has ended, for reports; it never raises."""
+        latest = self._ledger.latest
+        if latest.outdated or not (latest.reports or latest.silent):
+            return FaultCount(None, None)
+        # A simulated machine is silent only while it is down, and its tally was saved before.
+        is_complete = isinstance(self._machines.transport, InProcess)
+        return FaultCount(*self._counts(), () if is_complete else latest.silent)
 
     def _add(self, reading: Reading | None) -> None:
         if reading is None:

@@ -9,11 +9,13 @@ import time
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.faults.count_display import describe_count
 from podwire.emulator.testing.messages.timescale import Block, Timescale
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
+    from podwire.emulator.cluster.faults.counts import FaultCount
     from podwire.emulator.testing.messages.history import History
     from podwire.emulator.testing.report.observation import Observation
 
@@ -66,15 +68,25 @@ class Journal:
         self.spans.append([at, at])
         self.described_spans.append((text.removeprefix("fault: "), self.spans[-1]))
 
-    def _add_line(self, text: str, at: float, *, begins_fault: bool = False) -> None:
-        self.entries.append((at, text))
+    def _add_line(
+        self, text: str, at: float, *, begins_fault: bool = False, note: str = ""
+    ) -> None:
+        # The list of messages omits the note, because it takes a mark's words for names of pods.
+        self.entries.append((at, text + note))
         if self.messages is not None:
             self.messages.add_mark(at, text, begins_fault=begins_fault)
         self.added += 1
 
     @contextlib.contextmanager
-    def fault(self, text: str, began_at: float, *, kills: bool = False) -> Generator[None]:
-        """Record a fault that is active during the block."""
+    def fault(
+        self,
+        text: str,
+        began_at: float,
+        *,
+        kills: bool = False,
+        count: Callable[[], FaultCount] | None = None,
+    ) -> Generator[None]:
+        """Record a fault that is active during the block; ``count`` is called at its end."""
         self.add(f"fault: {text}", began_at)
         span = self.spans[-1]
         span[1] = math.inf
@@ -84,7 +96,8 @@ class Journal:
             yield
         finally:
             span[1] = cluster_time()
-            self._add_line(f"healed: {text}", span[1])
+            matched = f"; it {describe_count(count(), is_active=False)}" if count else ""
+            self._add_line(f"healed: {text}", span[1], note=matched)
 
     @contextlib.contextmanager
     def block(self, method: str) -> Generator[None]:

@@ -12,9 +12,11 @@ from podwire.emulator.cli.faults.inject import add_namespace_option, warn_about_
 from podwire.emulator.cli.running_cluster import RunningCluster, add_name_option, run_async
 from podwire.emulator.cluster.client.faults import failed_servers
 from podwire.emulator.cluster.client.status import lost_machines
+from podwire.emulator.cluster.faults.count_display import describe_count
+from podwire.emulator.cluster.faults.counts import fault_counts
 from podwire.emulator.cluster.faults.targets import split_names
 from podwire.emulator.cluster.state.contents import has_attached_runs
-from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.faults import LinkFault, ProcessFault
 
 if TYPE_CHECKING:
     import argparse
@@ -71,6 +73,8 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
         if not await _heal_leftovers(status):
             print("; ".join(["nothing to heal", *lost_machines(status)]))
         return 0
+    # A count ends with its fault.
+    counts = await fault_counts(status, cluster.transport, faults)
     try:
         await injector.heal(faults)
     finally:
@@ -83,6 +87,8 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
                 continue
             if fault in names:
                 print(f"healed: {names[fault]}{later}")
+            elif isinstance(fault, LinkFault):
+                print(f"healed: {fault}; it {describe_count(counts[fault], is_active=False)}")
             else:
                 print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
     if any(fault not in names for fault in faults):

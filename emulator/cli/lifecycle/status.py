@@ -38,7 +38,7 @@ from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip, join_host_port
-from podwire.emulator.net.faults import Impairment, machine_faults, to_json
+from podwire.emulator.net.faults import Impairment, LinkFault, machine_faults, to_json
 from podwire.emulator.net.topology import MTU, ActiveFault, Topology
 
 if TYPE_CHECKING:
@@ -156,9 +156,24 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     for value, each in zip(status["cuts"], active, strict=True):
         if each.unmatched:
             value["unmatched"] = [*each.unmatched]
+    if active:
+        await _add_counts(status, active)
     if status["supervisor"] is None:
         status["topology"]["faults"][:0] = [each.to_json() for each in active]
     return status
+
+
+async def _add_counts(status: ClusterStatus, active: Sequence[ActiveFault]) -> None:
+    """Add the packets that each link fault has matched to its entry in ``cuts``."""
+    from podwire.emulator.cluster.faults.count_display import count_fields, describe_count
+    from podwire.emulator.cluster.faults.counts import fault_counts
+
+    counts = await fault_counts(status, among=[each.fault for each in active])
+    for value, each in zip(status["cuts"], active, strict=True):
+        if isinstance(each.fault, LinkFault):
+            count = counts[each.fault]
+            value |= count_fields(count)
+            value["count_text"] = describe_count(count, is_active=True)
 
 
 async def _checked(args: argparse.Namespace, status: ClusterStatus) -> ClusterStatus:
@@ -235,9 +250,10 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         describe_outage(each["name"], each["outage"]) for each in components if "outage" in each
     ]
     faults += [fault.with_remedy() for fault in machine_faults(components)]
-    faults += [
-        f"{fault} ({suggest('heal')})" for fault in map(ActiveFault.from_json, status["cuts"])
-    ]
+    for cut in status["cuts"]:
+        faults.append(f"{ActiveFault.from_json(cut)} ({suggest('heal')})")
+        if "count_text" in cut:
+            faults.append(f"  It {cut['count_text']}.")
     faults += [
         f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())
     ]

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.net.faults import Fault
 
 # A running node responds in milliseconds.
 READ_TIMEOUT_S: Final = 1.0
@@ -45,14 +46,14 @@ class Reading(NamedTuple):
 
 
 async def fault_counts(
-    status: ClusterStatus, connector: Connector = UNIX_SOCKETS
+    status: ClusterStatus, connector: Connector = UNIX_SOCKETS, among: Iterable[Fault] | None = None
 ) -> dict[LinkFault, FaultCount]:
-    """Return the counts of the link faults in a status document's topology.
+    """Return the counts of the link faults ``among`` some, by default those of the topology.
 
     Without such a fault, no node is asked.  In virtual time, the call does not suspend.
     """
     active = (each.fault for each in Topology.from_json(status["topology"]).faults)
-    faults = [each for each in active if isinstance(each, LinkFault)]
+    faults = [each for each in (active if among is None else among) if isinstance(each, LinkFault)]
     if not faults:
         return {}
     ledger = Ledger()
@@ -95,7 +96,8 @@ def read_in_process(status: ClusterStatus, channel: InProcess) -> Reading:
 
 def _may_respond(entry: ComponentStatus) -> bool:
     is_frozen = "outage" in entry and entry["outage"]["state"] == "frozen"
-    return bool(entry.get("control")) and not (entry.get("fault") or "lost" in entry or is_frozen)
+    is_silent = is_frozen or not entry.get("responding", True)
+    return bool(entry.get("control")) and not (entry.get("fault") or "lost" in entry or is_silent)
 
 
 class Ledger:

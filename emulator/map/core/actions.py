@@ -10,6 +10,8 @@ from podwire.emulator.map.core.scene.fabric.tiers import neighbors
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine, Topology
 
@@ -104,12 +106,14 @@ def segment_actions(name: str, topology: Topology) -> list[Json]:
     return offered
 
 
-def faults(topology: Topology) -> list[Json]:
-    """Return the injected faults, each with the action that heals it."""
+def faults(topology: Topology, counts: Mapping[Fault, str]) -> list[Json]:
+    """Return the injected faults, each with the action that heals it, and its count if any."""
     entries = []
     for active in topology.faults[:MAX_FAULTS]:
         heal = action("Heal", "heal", *_heal_arguments(active.fault))
         entries.append({"text": str(active), "action": heal})
+        if active.fault in counts:
+            entries[-1]["count"] = counts[active.fault]
     return entries
 
 

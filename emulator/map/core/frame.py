@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
@@ -21,7 +21,7 @@ from podwire.emulator.map.core.symptoms import symptom_details, symptom_events, 
 from podwire.emulator.map.core.wording import join_present
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.model.finding import Finding
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.map.core.events import Event
     from podwire.emulator.map.core.snapshot import Flow, Snapshot, View
     from podwire.emulator.map.core.timers import Timer
+    from podwire.emulator.net.faults import Fault
 
     # Receives the picture's layout, and returns what is drawn over the picture.
     Overlay = Callable[..., Element]
@@ -53,6 +54,8 @@ class Observation:
     interval_s: float = 0.0
     # A sentence that says which part is out of date, or "".
     stale: str = ""
+    # What each link fault has matched, in words.
+    fault_counts: Mapping[Fault, str] = field(default_factory=dict)
 
 
 def frame_of(observation: Observation, view: View, overlay: Overlay | None = None) -> Json:
@@ -83,7 +86,7 @@ def frame_of(observation: Observation, view: View, overlay: Overlay | None = Non
         "endpoints": _probe_endpoints(evidence, view.namespace),
         "namespaces": [namespace["metadata"]["name"] for namespace in evidence.all("Namespace")],
         "details": details(snapshot, view.selected, members),
-        "faults": actions.faults(evidence.topology),
+        "faults": actions.faults(evidence.topology, observation.fault_counts),
         "interval_s": observation.interval_s,
         "stale": observation.stale,
     }

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.faults.count_display import describe_count
+from podwire.emulator.cluster.faults.counts import fault_counts
 from podwire.emulator.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.diagnosis.core.model.finding import FindingKind
 from podwire.emulator.diagnosis.core.services.images import with_pulls_merged
@@ -18,6 +20,7 @@ from podwire.emulator.diagnosis.lasting_findings import look, settled_findings
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
+from podwire.emulator.net.faults import LinkFault
 from podwire.emulator.testing.journal import cluster_time
 from podwire.emulator.testing.report.containers import failing_containers
 
@@ -26,6 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.model.finding import Finding
     from podwire.emulator.host.control.node_state import DroppedFlow
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.responses import WatchEvent
     from podwire.emulator.kube.client.rest import RestClient
@@ -75,7 +79,10 @@ async def observe(machines: Machines, journal: Journal, occasion: str = "") -> O
     ):
         async with asyncio.timeout(STEP_TIMEOUT_S):
             status = await machines.status()
-        steps = [_diagnose(seen, machines, api, journal.started_at), _faults(seen, machines, api)]
+        steps = [
+            _diagnose(seen, machines, api, journal.started_at),
+            _faults(seen, machines, api, status),
+        ]
         steps += [
             _drops(seen, machines, each["name"], each["control"])
             for each in machines_of(status)
@@ -117,9 +124,17 @@ async def _diagnose(seen: Observation, machines: Machines, api: RestClient, sinc
         seen.gaps.append(f"the logs of {len(failing) - MAX_CONTAINERS} more failing containers")
 
 
-async def _faults(seen: Observation, machines: Machines, api: RestClient) -> None:
+async def _faults(
+    seen: Observation, machines: Machines, api: RestClient, status: ClusterStatus
+) -> None:
     async with seen.reading("the active faults"):
-        seen.faults += [str(each) for each in (await machines.injector(api)).faults()]
+        faults = (await machines.injector(api)).faults()
+        # A report lists only the faults that are active after the test.
+        counts = await fault_counts(status, machines.transport, () if seen.occasion else faults)
+        for each in faults:
+            count = counts.get(each) if isinstance(each, LinkFault) else None
+            matched = f"; it {describe_count(count, is_active=True)}" if count else ""
+            seen.faults.append(f"{each}{matched}")
 
 
 async def _drops(seen: Observation, machines: Machines, name: str, address: str) -> None:

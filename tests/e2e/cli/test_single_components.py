@@ -134,10 +134,12 @@ def test_links_are_cut_and_healed_without_a_supervisor(terminals: Terminals) -> 
     assert re.search(r"ConfigMap noted +created\n.* node-1 +ip route add", changes.out)
     assert changes.err == "A fault was injected at an unknown time: node-0 ↔ node-1 is cut.\n"
     assert podwire.node("node-0", *ping, "-W", "1", check=False).code == 1
-    assert "node-0 ↔ node-1 is cut" in podwire.podwire("status").out
+    shown = podwire.podwire("status").out
+    assert re.search(r"node-0 ↔ node-1 is cut .*\n  It has matched 1 of your packets.\n", shown)
     remedy = f"podwire heal --name {podwire.name} node-0 node-1"
     assert remedy in podwire.podwire("diagnose", check=False).out
-    assert podwire.podwire("heal").out == "healed: node-0 ↔ node-1 is cut\n"
+    healed = podwire.podwire("heal").out
+    assert re.fullmatch(r"healed: node-0 ↔ node-1 is cut; it matched \d+ of your packets\n", healed)
     assert podwire.node("node-0", *ping).code == 0
 
 

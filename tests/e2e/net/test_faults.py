@@ -80,7 +80,10 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
     said = cluster.podwire("cut", "node-0", "node-1").out
     assert said == f"node-0 ↔ node-1 is cut; '{heal(cluster)}' restores the link\n"
     assert not pings(cluster, "node-0", other)
-    assert f"\nnode-0 ↔ node-1 is cut ({heal(cluster)})\n" in cluster.podwire("status").out
+    shown = f"\nnode-0 ↔ node-1 is cut ({heal(cluster)})\n  It has matched 1 of your packets.\n"
+    assert shown in cluster.podwire("status").out
+    counted = cluster.status()["cuts"][-1]
+    assert (counted["packets"], counted["uncounted_machines"]) == (1, [])
     cuts = [(cut["machines"], cut["others"]) for cut in cluster.status()["cuts"]]
     assert cuts == [(["node-2"], []), (["node-0"], ["node-1"])]
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
@@ -186,7 +189,8 @@ def test_a_hung_node_resumes_and_a_powered_off_node_restarts(cluster: Podwire) -
     # With its link cut as well it could not become ready, so both faults are healed.
     cluster.podwire("cut", "node-1")
     healed = cluster.podwire("heal", "node-1").out
-    assert healed == "healed: node-1 ↔ all others is cut\nhealed: node-1\n"
+    count = r"it matched .* of your packets \(no count from node-1\)"
+    assert re.fullmatch(f"healed: node-1 ↔ all others is cut; {count}\nhealed: node-1\n", healed)
     assert node(cluster, "node-1")["pid"] != before["pid"]
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))
     # Commands do not wait for something that cannot happen.

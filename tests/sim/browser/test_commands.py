@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import replace
 
@@ -72,7 +73,8 @@ def test_a_fault_is_injected_explained_and_healed() -> None:
             assert (found.exit_code, "podwire heal" in found.stdout) == (1, True)
             assert not json.loads(matrix.stdout)["ok"]
             assert (await shell("podwire trace --timeout 60 client web:80", 1)).exit_code == 130
-            assert (await shell("podwire heal")).stdout.startswith("healed: ")
+            healed = (await shell("podwire heal")).stdout
+            assert re.fullmatch(r"healed: .* is cut; it matched \d+ of your packets\n", healed)
             assert (await shell("podwire trace client web:80")).exit_code == 0
             await shell("podwire crash node-1")
             failed = await shell("podwire exec node-1 -- true")

@@ -177,11 +177,14 @@ def test_flows_have_the_rates_and_drops_of_real_packets():
                     assert flow(frame, "icmp")["drops_per_s"] > 1
                     command = frame["faults"][0]["action"]["command"]
                     assert command == f"{heal} node-0 node-1"
+                    await asyncio.sleep(2)
+                    assert frame["faults"][0]["count"] == "has matched 10 of your packets"
                 for fault, state in ((cluster.hang, "hangs"), (cluster.crash, "has crashed")):
                     async with fault("w1"):
                         await asyncio.sleep(3)
                         (shown,) = frame["faults"]
                         assert shown["text"] == f"pod/w1 {state}"
+                        assert "count" not in shown
                         assert shown["action"]["command"] == f"{heal} pod/w1"
 
     podwire.run(main, time="virtual")

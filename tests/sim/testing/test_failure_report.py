@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -86,9 +87,25 @@ def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:
     assert "→ service/prices:80 (" in found["dropped packets"]
     began, healed = (line.split(maxsplit=1) for line in found[TIMELINE].splitlines())
     assert began[1] == "fault: node-0 ↔ node-1 is cut"
-    assert healed[1] == "healed: node-0 ↔ node-1 is cut"
+    # The SYN and its retransmissions.
+    assert re.fullmatch(r"healed: node-0 ↔ node-1 is cut; it matched \d of your packets", healed[1])
     assert 10 <= float(began[0][:-1]) < 15
     assert float(healed[0][:-1]) - float(began[0][:-1]) == pytest.approx(5, abs=0.3)
+
+
+def test_active_and_ended_link_faults_show_their_counts() -> None:
+    async def main() -> dict[str, str]:
+        async with podwire.Cluster(time="virtual", nodes=3) as cluster:
+            await begin(cluster, logs=False)
+            ping = ("ping", "-c", "2", cluster.node("node-1").address)
+            async with cluster.impair("node-0", "node-1", delay="1ms"):
+                async with cluster.cut("node-0", "node-2", warn_if_missed=False):
+                    await cluster.exec("node-0", *ping, check=True)
+                return await sections(cluster)
+
+    found = podwire.run(main, time="virtual", seed=1)
+    assert found["faults"].endswith("by 1 ms; it has matched 4 of your packets")
+    assert "healed: node-0 ↔ node-2 is cut; it matched none of your packets" in found[TIMELINE]
 
 
 def test_logs_and_restarts_of_crashing_containers() -> None:

@@ -40,7 +40,7 @@
  * @property {{sources: Endpoint[], targets: Endpoint[]}} endpoints
  * @property {{key: string, title: string, tables: DetailTable[], actions: Action[],
  *   capture_points?: CapturePoint[]} | null} details
- * @property {{text: string, action: Action}[]} faults
+ * @property {{text: string, count?: string, action: Action}[]} faults
  * @property {boolean} can_act
  * @property {string} cluster
  * @property {number[]} versions The IP versions of pods and Services.

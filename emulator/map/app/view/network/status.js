@@ -64,8 +64,15 @@ export function statusTab(frame, controls, now) {
       subject(controls, key, text),
       tree("span", { role: "timer" }, countdown(expires_at - now)),
     );
-  const fault = ({ text, action }) =>
-    tree("li", { "data-key": text }, text, action && actionRow(action, can_act, controls));
+  /** @param {typeof faults[number]} fault */
+  const fault = ({ text, count, action }) =>
+    tree(
+      "li",
+      { "data-key": text },
+      text,
+      count && tree("div", { class: "soft" }, `It ${count}.`),
+      action && actionRow(action, can_act, controls),
+    );
   const event = ({ at, key, text, level }) =>
     tree(
       "li",
