@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.testing.cluster_faults import ClusterFaults
+    from podwire.emulator.testing.injected_fault import InjectedFault
 
 Timetable = str | os.PathLike[str] | Iterable[Mapping[str, Any]]
 
@@ -335,15 +336,20 @@ async def inject(
     while_active: Callable[[], Awaitable[object]],
     *,
     warn_if_missed: bool = False,
-) -> None:
-    """Inject an entry's fault now; if it lasts, heal it when ``while_active`` has returned."""
+) -> InjectedFault | None:
+    """Inject an entry's fault now; if it lasts, heal it when ``while_active`` has returned.
+
+    For a link fault, return the object that has its count.
+    """
     switches = {"warn_if_missed": warn_if_missed} if entry.kind.name in ("cut", "impair") else {}
     injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options, **switches)
-    if entry.kind.lasts:
-        async with injecting:
-            await while_active()
-    else:
+    if not entry.kind.lasts:
         await injecting
+        return None
+    injected: InjectedFault | None
+    async with injecting as injected:
+        await while_active()
+    return injected
 
 
 @contextlib.asynccontextmanager

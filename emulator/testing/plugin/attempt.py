@@ -95,6 +95,7 @@ class Attempt:
             error=described,
             scopes=(*plan.scopes,),
             effective=(*plan.effective,),
+            packets=(*plan.packets,),
             anchored=tuple(plan.anchored or ()),
         )
 

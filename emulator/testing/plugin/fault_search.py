@@ -146,7 +146,7 @@ def search(
     lines = [result.summary]
     # The summary of a long search has the coverage of all its workers together.
     if result.run is None and not long_searches.is_summarized(item.config):
-        lines += coverage.lines_of(tally.coverage)
+        lines += coverage.lines_of(tally.coverage, tally.traffic)
     item.user_properties.append(("podwire_explore", "\n  ".join(lines)))
     recorder.publish("passed", failure="" if result.run is None else result.summary)
     return result
@@ -199,6 +199,7 @@ class _Recorder:
             faults=dict(self._tally.faults),
             labels=self._tally.labels(),
             coverage=self._tally.coverage,
+            traffic=self._tally.traffic,
             failures=[failure] if failure else [],
             replay_files=[self._found.path] if self._found.path else [],
         )

@@ -132,6 +132,7 @@ class RealRun:
             needs_teardown=False,
             scopes=(*plan.scopes,),
             effective=(*plan.effective,),
+            packets=(*plan.packets,),
         )
         if error is None:
             return outcome

@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.faults.count_display import known_packets
 from podwire.emulator.testing.instances.instance import outside_pods
 from podwire.emulator.testing.schedule import call_on_time, inject, read_timetable, wait_for
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
@@ -129,7 +130,9 @@ class Injection:
         plan.injected.append(step)
         try:
             (entry,) = read_timetable([step.entry()])
-            await inject(self._cluster, entry, lambda: self._hold(step, entry.lasts_s))
+            injected = await inject(self._cluster, entry, lambda: self._hold(step, entry.lasts_s))
+            if injected is not None:
+                plan.packets.append((step, known_packets(injected._final_count())))
             if not step.kind.lasts:
                 self._note_effect(step)
         except Exception as error:

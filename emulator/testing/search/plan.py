@@ -59,6 +59,8 @@ class ChaosPlan:
     injected: list[Step] = dataclasses.field(default_factory=list[Any])
     # Those of them that have taken effect, with the times at which they did.
     effective: list[Step] = dataclasses.field(default_factory=list[Any])
+    # The link faults that have ended, each with the user's packets that it matched, if known.
+    packets: list[tuple[Step, int | None]] = dataclasses.field(default_factory=list[Any])
     # The length of each block so far; the number of entries is that of the blocks that have begun.
     measured_s: list[float] = dataclasses.field(default_factory=list[float])
     # What each of these blocks permits.

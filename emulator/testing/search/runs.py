@@ -97,6 +97,8 @@ class Outcome(NamedTuple):
     scopes: tuple[Scope, ...] = ()
     # The faults that took effect, with the times at which they did.
     effective: tuple[Step, ...] = ()
+    # The link faults, each with the user's packets that it matched, if known.
+    packets: tuple[tuple[Step, int | None], ...] = ()
     # The run's faults with their anchors, if it was asked for these.
     anchored: tuple[Step, ...] = ()
     # Only in real time: pytest's serialized report of a failure, whether the run lacked CPU time,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.testing.search.core import coverage
+from podwire.emulator.testing.search.core import coverage, traffic
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -36,6 +36,7 @@ class Entry(TypedDict):
     faults: dict[str, int]
     labels: dict[str, int]
     coverage: coverage.Coverage
+    traffic: traffic.Traffic
     failures: list[str]
     replay_files: list[str]
 
@@ -62,6 +63,7 @@ def _sum_of(parts: Sequence[Entry]) -> Entry:
         faults=_added(part["faults"] for part in parts),
         labels=_added(part["labels"] for part in parts),
         coverage=coverage.merged(part["coverage"] for part in parts),
+        traffic=traffic.merged(part["traffic"] for part in parts),
         failures=[text for part in parts for text in part["failures"]],
         replay_files=sorted({path for part in parts for path in part["replay_files"]}),
     )
@@ -84,7 +86,7 @@ def lines_of(entry: Entry) -> list[str]:
     faults = [f"{count} {kind}" for kind, count in Counter(entry["faults"]).most_common()]
     lines = [f"runs: {', '.join(runs) or 'none'}", f"faults: {', '.join(faults) or 'none'}"]
     if entry["result"] != "failed":
-        lines += coverage.lines_of(entry["coverage"])
+        lines += coverage.lines_of(entry["coverage"], entry["traffic"])
     for label, count in entry["labels"].items():
         reached = f"true in {counted(count, 'run')}" if count else "never true"
         lines.append(f"label {label!r}: {reached}")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.testing.instances.errors import MAX_ERRORS
-from podwire.emulator.testing.search.core import coverage
+from podwire.emulator.testing.search.core import coverage, traffic
 from podwire.emulator.testing.search.core.label_calls import labels_in
 from podwire.emulator.testing.search.workers import Died
 
@@ -51,6 +51,7 @@ class Tally:
         self.faults: Counter[str] = Counter()
         # Of the runs that passed.
         self.coverage: coverage.Coverage = {}
+        self.traffic: traffic.Traffic = {}
         self._lines: set[CodeLocation] = set()
         # In how many runs each label of ``sometimes`` was true.
         self._labels: Counter[str] = Counter()
@@ -65,6 +66,7 @@ class Tally:
             self._passed += 1
             covered = coverage.of_run(outcome.scopes, outcome.lengths_s, outcome.effective)
             self.coverage = coverage.merged([self.coverage, covered])
+            self.traffic = traffic.merged([self.traffic, traffic.of_run(outcome.packets)])
         if self._calm is None:
             self._calm = outcome
         self._count_reached(outcome)

@@ -67,6 +67,7 @@ def test_a_search_reports_each_kind_of_result_and_its_failure_replays(tmp_path: 
     assert "4 failed, 1 passed, 1 skipped, 2 errors" in out
     assert re.search(r"test_passes: 5 runs with \d+ faults passed", out)
     assert re.search(r"\n  cut from peers: node-0, node-1 \(for at least \d+ms\)\n", out)
+    assert re.search(r"\n  matched (none of )?your packets: cut \(\d+ of [1-9]\d*\)\n", out)
     assert "\n  never tried: one_way, loss, " in out
     assert "Shrinking; the error is:\nTraceback" in out
     assert out.count("Shrunk to 1 fault") == 2

@@ -78,6 +78,10 @@ def test_shards_do_all_runs_and_repeat_no_schedule(tmp_path: Path) -> None:
         assert (document["shard"], search["seed"]) == (f"{number}/2", 5)
         assert search["runs"] == {"passed": runs, "failed": 0, "skipped": 0}
         assert search["faults"] == {"cut": sum(map(len, own))}
+        # The test sends nothing.
+        cuts = search["faults"]["cut"]
+        assert search["traffic"] == {"cut": {"matched": 0, "missed": cuts, "unknown": 0}}
+        assert f"  matched none of your packets: cut (0 of {cuts})\n" in out
         assert f"  runs: {runs} passed\n  faults: {sum(map(len, own))} cut\n" in out
     assert len(set(schedules)) == 7
 
@@ -334,6 +338,7 @@ def test_a_search_in_real_time_takes_the_same_options(tmp_path: Path) -> None:
     assert (search["time"], search["seed"], search["workers"]) == ("real", 3, 2)
     assert search["runs"]["passed"] == 2
     assert search["faults"]["cut"] > 0
+    assert sum(search["traffic"]["cut"].values()) == search["faults"]["cut"]
 
 
 STATE = f"""{HEADER}

@@ -3,6 +3,7 @@
 - ``steps`` defines a fault of a schedule.
 - ``generator`` draws faults at random times, and ``reactor`` at the lines that a run reaches.
 - ``classics`` lists the faults that are tried systematically, and ``coverage`` what a search had.
+- ``traffic`` states which link faults matched the user's packets.
 - ``guide`` chooses each run of a search from what earlier runs reached.
 - ``shards`` divides the runs of a search among processes.
 - ``shrinker`` simplifies a schedule that fails.

@@ -7,6 +7,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import abridged
+from podwire.emulator.testing.search.core import traffic
 from podwire.emulator.testing.search.core.classics import members, peer_sets, stoppable
 from podwire.emulator.testing.search.core.generator import CONTROL_PLANE, WEIGHTS
 from podwire.emulator.testing.search.core.scope import form_of
@@ -108,8 +109,8 @@ def _experienced(
             yield FAULTS, OVERLAP, shared_us
 
 
-def lines_of(coverage: Coverage) -> list[str]:
-    """Return at most seven lines for the terminal."""
+def lines_of(coverage: Coverage, packets: traffic.Traffic) -> list[str]:
+    """Return at most ten lines for the terminal."""
     lines = [
         f"{heading}: {_targets_text(coverage[row])}"
         for row, heading in _HEADINGS.items()
@@ -118,6 +119,7 @@ def lines_of(coverage: Coverage) -> list[str]:
     faults = coverage.get(FAULTS, {})
     if tried := [name for name, seconds in faults.items() if seconds is not None]:
         lines.append(f"tried: {', '.join(tried)}")
+        lines += traffic.lines_of(packets, [name for name in tried if name in WEIGHTS])
     if untried := [name for name in faults if name not in tried]:
         lines.append(f"never tried: {', '.join(untried)}")
     if longest_s := max(filter(None, faults.values()), default=0):

@@ -148,17 +148,18 @@ def test_the_lines_name_what_was_and_was_not_tried() -> None:
     scope = scope_of("a b c", kinds=("cut", "hang"))
     steps = [fault("hang a", 0, 2.19), fault("hang a"), fault("hang b", 0, 5)]
     runs = [coverage.of_run([scope], [10], [step]) for step in steps]
-    assert coverage.lines_of(coverage.merged(runs)) == [
+    assert coverage.lines_of(coverage.merged(runs), {}) == [
         "cut from peers: never singled out: a, b, c",
         "frozen: a, b (for at least 2.1s); never singled out: c",
         "tried: hang, healing inside the block",
+        "packets not counted: hang",
         "never tried: cut, one_way, loss, delay, crash, poweroff, reset, delete_pod, "
         "rollout_restart, drain, dns, overlapping faults, a bridge",
         "never tried: faults longer than 5s; "
         "use chaos(max_duration=SECONDS) and a block that outlasts them",
         "never tried: the control plane; use chaos(control_plane=True)",
     ]
-    assert coverage.lines_of({"crashed": {"a": 0.0259}}) == ["crashed: a (for at least 25ms)"]
+    assert coverage.lines_of({"crashed": {"a": 0.0259}}, {}) == ["crashed: a (for at least 25ms)"]
 
 
 def with_control_plane(scope: Scope) -> Scope:
@@ -184,7 +185,7 @@ def test_the_control_plane_fails_within_ten_runs_and_is_no_member() -> None:
 @pytest.mark.parametrize(("target", "heading"), [("a", "never tried"), ("etcd", "tried")])
 def test_the_lines_suggest_no_control_plane_that_is_a_target(target: str, heading: str) -> None:
     rows = coverage.of_run([with_control_plane(scope_of("a"))], [10], [fault(f"hang {target}")])
-    (line,) = [line for line in coverage.lines_of(rows) if "the control plane" in line]
+    (line,) = [line for line in coverage.lines_of(rows, {}) if "the control plane" in line]
     assert line.startswith(heading)
     assert "control_plane=" not in line
 

@@ -221,6 +221,7 @@ def test_the_parts_of_a_search_are_summed() -> None:
         faults={"cut": 2},
         labels={"retried": 0, "lost": 0},
         coverage={"frozen": {"a": 2, "b": None}},
+        traffic={"cut": {"matched": 1, "missed": 2, "unknown": 0}},
         failures=[],
         replay_files=[],
     )
@@ -237,6 +238,7 @@ def test_the_parts_of_a_search_are_summed() -> None:
         "  replay file: a.yaml",
     ]
     (entry,) = summary.merged([passed, passed | {"coverage": {"frozen": {"a": None, "b": 3}}}])
+    assert entry["traffic"] == {"cut": {"matched": 2, "missed": 4, "unknown": 0}}
     assert "  frozen: a, b (for at least 2s)" in summary.lines_of(entry)
     idle = passed | {"runs": {"passed": 0}}
     skipped = idle | {"result": "skipped"}
