@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.behavior import CURRENT, Behavior
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink, certain_drop, traverse
 from podwire.emulator.net.stack.packet import Drop
 from podwire.emulator.net.wire import marked_frame
@@ -76,7 +78,9 @@ class LinkImpairments:
         """Return why a single datagram can never arrive, or None."""
         return certain_drop(self._links_of(item), len(item.payload) + _overhead(item))
 
-    def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
+    def carry(
+        self, item: Egress, now: float, behavior: Behavior = CURRENT
+    ) -> list[tuple[float, Egress]] | Drop:
         """Return when the datagrams of a batch arrive, or a Drop if none does."""
         links = self._links_of(item)
         if not links:
@@ -84,7 +88,9 @@ class LinkImpairments:
         payload, size = item.payload, item.segment_size or len(item.payload)
         overhead = _overhead(item)
         drop: Drop | None = None
-        # All datagrams of a batch but the last have the same size.
+        # All datagrams of a batch but the last have the same size.  Copies may not make it longer:
+        # a single datagram has no ``segment_size``, and a full batch is the most that a socket takes.
+        most = math.ceil(len(payload) / size) if behavior.exact_faults else math.inf
         batches: list[tuple[float, list[bytes]]] = []
         for begin in range(0, len(payload), size):
             arriving = traverse(links, payload[begin : begin + size], now, overhead)
@@ -92,8 +98,9 @@ class LinkImpairments:
                 drop = arriving
                 continue
             for at, data in arriving:
-                if batches and batches[-1][0] == at and len(batches[-1][1][-1]) == size:
-                    batches[-1][1].append(data)
+                last = batches[-1][1] if batches and batches[-1][0] == at else []
+                if 0 < len(last) < most and len(last[-1]) == size:
+                    last.append(data)
                 else:
                     batches.append((at, [data]))
         if drop is not None and not batches:
