@@ -141,7 +141,9 @@ class Kernel:
 
     def new_sockets(self, ns: NetNs) -> SocketTable:
         """The sockets of a new namespace."""
-        return SocketTable(ns, clock=self.clock, rng=self.rng)
+        table = SocketTable(ns, clock=self.clock, rng=self.rng)
+        table.settings.sack_may_exceed_mss = not self.behavior.exact_faults
+        return table
 
     # -- namespaces ------------------------------------------------------------------------------
 

@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 
 DEFAULT_MSS: Final = 536  # RFC 9293 section 3.7.1: when the peer names none
 CHALLENGE_INTERVAL_S: Final = 0.5  # net.ipv4.tcp_invalid_ratelimit
+# The SACK option with its padding (RFC 2018 section 3).
+_SACK_HEADER_BYTES: Final = 4
+_SACK_BLOCK_BYTES: Final = 8
 
 
 class Endpoint(NamedTuple):
@@ -177,15 +180,17 @@ class TcpOutput:
             self._syn_due = False
             out.append(self._syn(now))
         elif state in SENDING and (self.snd.una < self.snd.last):
-            ack, window, options = -1, 0, NO_OPTIONS
+            ack, window, sack, has_acknowledged = -1, 0, NO_OPTIONS, False
             for seq, payload, flags, gso_size in self.snd.poll(now):
                 if ack < 0:
                     window = self.rcv.window_field()
                     ack = self.rcv.next & SEQ_MASK
-                    options = self._sack_options()
+                    sack = self._sack_options()
+                options = sack if sack is NO_OPTIONS or self._fits(sack, payload) else NO_OPTIONS
+                has_acknowledged = has_acknowledged or options is sack
                 fields = (seq & SEQ_MASK, ack, ACK | flags, window, payload, options, gso_size)
                 out.append(tuple.__new__(Segment, fields))
-            if ack >= 0:
+            if has_acknowledged:
                 self._ack_now, self._acks_owed = False, 0
         if self._wants_probe:
             self._wants_probe = False
@@ -220,6 +225,11 @@ class TcpOutput:
             return NO_OPTIONS
         blocks = self.rcv.sack_blocks()
         return Options(sack=tuple((left & SEQ_MASK, right & SEQ_MASK) for left, right in blocks))
+
+    def _fits(self, options: Options, payload: bytes) -> bool:
+        """Return whether a segment has room for SACK blocks; the MSS does not allow for options."""
+        size = _SACK_HEADER_BYTES + _SACK_BLOCK_BYTES * len(options.sack)
+        return self.settings.sack_may_exceed_mss or len(payload) + size <= self.snd.mss
 
     def _ack_segment(self, seq: int) -> Segment:
         window = self.rcv.window_field()

@@ -613,3 +613,18 @@ def test_a_user_timeout_replaces_the_number_of_keepalive_probes(limit_s: float, 
     c.user_timeout_s = limit_s
     c.keep_alive(10, 2, 3, now=0)
     assert end_of_silence(c) == end
+
+
+@pytest.mark.parametrize(("size", "blocks"), [(MSS - 12, 1), (MSS - 11, 0), (3 * MSS, 0)])
+def test_data_carries_sack_blocks_only_if_they_fit_into_the_mss(size: int, blocks: int) -> None:
+    c = established(Options(mss=MSS, sack_ok=True))
+    give(c, ACK, 500, 0, payload=b"after a gap")
+    c.send(bytes(size))
+    assert [len(segment.options.sack) for segment in out(c)] == [blocks]
+
+
+def test_sack_blocks_that_are_due_follow_a_full_segment() -> None:
+    c = established(Options(mss=MSS, sack_ok=True))
+    c.send(bytes(MSS))
+    sent = give(c, ACK, 500, 0, payload=b"after a gap")
+    assert [(len(each.payload), len(each.options.sack)) for each in sent] == [(MSS, 0), (0, 1)]
