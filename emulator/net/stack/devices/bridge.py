@@ -278,7 +278,7 @@ class Bridge(Device):
             skb.data = packet.data
             faults = self.ns.kernel.pod_impairments
             if faults is not None and (links := faults.hidden_by_nat(packet)):
-                drop = faults.impair(links, skb, partial(self._resume, out, skb))
+                drop = faults.impair(links, skb, partial(self._resume, out, skb), out.mtu)
                 if drop is not None:
                     self.ns.discard(packet, drop)
                 return

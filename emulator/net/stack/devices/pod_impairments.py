@@ -4,23 +4,26 @@ A packet suffers each fault once.  A fault between two sides applies at the veth
 pod, where conntrack knows the sender even if a Service's address is in the header; if a machine
 itself is the receiver, it applies at the sender's veth.  A fault with one side applies at the
 veths of its pods, in both directions.  Both families share one queue, and neighbor discovery is
-treated like ARP.
+treated like ARP.  Between two pods of such a side, the sender's veth alone applies the fault.
 
 NAT on another node hides one end of a connection from that veth, as with a NodePort.  The node that
-translates knows both ends, so it applies the faults that the veth cannot recognize.
+translates knows both ends, so it applies the faults that the veth cannot recognize.  Likewise,
+the sender's veth does not know the pod's port behind a Service until conntrack has translated the
+first packet.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.net.faults import Impairment, LinkFault, Target, impairments
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink, certain_drop, traverse
 from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
-from podwire.emulator.net.stack.packet import Drop
+from podwire.emulator.net.stack.packet import Drop, Packet
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire.ipv4 import FRAGMENT_MASK, OFFSET_MASK
 from podwire.emulator.net.wire.marked_frame import is_ipv6_traffic
 
 if TYPE_CHECKING:
@@ -28,10 +31,21 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.devices.plain import Veth
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.stack.packet import Packet
+    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection, Tuple
     from podwire.emulator.net.stack.skb import Skb
 
+K = TypeVar("K")
+V = TypeVar("V")
+
 _UNKNOWN: Final[frozenset[Target]] = frozenset()
+# Packets whose later fragments or translation are still to come; the oldest is forgotten.
+MAX_REMEMBERED: Final = 1024
+
+
+def _remember(table: dict[K, V], key: K, value: V) -> None:
+    table[key] = value
+    if len(table) > MAX_REMEMBERED:
+        del table[next(iter(table))]
 
 
 def _is_traffic(skb: Skb) -> bool:
@@ -46,6 +60,7 @@ class PodImpairments:
         self._kernel = kernel
         self.faults = faults
         self._one_sided = [fault for fault in faults if not fault.far]
+        self._has_ports = any(fault.impairment.port for fault in self._one_sided)
         self._two_sided = [fault for fault in faults if fault.far]
         self._pods: dict[int, frozenset[Target]] = {}
         self._hosts: dict[int, frozenset[Target]] = {}
@@ -54,6 +69,11 @@ class PodImpairments:
         # By source and destination; 0 represents any address.  Only known addresses get an entry.
         # For translated packets, the addresses that other nodes see follow.
         self._links: dict[tuple[int, ...], list[ImpairedLink]] = {}
+        self._is_exact = kernel.behavior.exact_faults
+        # What the first fragments of packets have revealed, for the others, which have no ports.
+        self._fragmented: dict[tuple[int, int, int, bool], tuple[int, tuple[int, ...]]] = {}
+        # How many packets of a flow have left a pod before conntrack knew their real port.
+        self._untranslated: dict[Tuple, int] = {}
 
     def set_endpoints(
         self,
@@ -103,9 +123,16 @@ class PodImpairments:
             observer.at_pod([each.impairment for each in links], packet, is_arriving=is_arriving)
 
     def impair(
-        self, links: list[ImpairedLink], sent: Skb | Packet, deliver: Callable[[bytes], None]
+        self,
+        links: list[ImpairedLink],
+        sent: Skb | Packet,
+        deliver: Callable[[bytes], None],
+        mtu: int = 0,
     ) -> Drop | None:
-        """Pass each segment that survives to ``deliver`` when it is due."""
+        """Pass each segment or fragment that survives to ``deliver`` when it is due.
+
+        ``mtu`` is that of the next device, if conntrack may have reassembled the packet.
+        """
         kernel = self._kernel
         now = kernel.clock()
         drop: Drop | None = None
@@ -115,7 +142,7 @@ class PodImpairments:
                 deliver(sent.data)
             return drop
         has_arrived = False
-        for packet in gso.segments(sent.data, sent.gso_size) if sent.gso_size else [sent.data]:
+        for packet in self._split(sent, mtu):
             arriving = traverse(links, packet, now)
             if isinstance(arriving, Drop):
                 drop = arriving
@@ -128,11 +155,40 @@ class PodImpairments:
                     deliver(data)
         return None if has_arrived else drop
 
+    def _split(self, sent: Skb | Packet, mtu: int) -> list[bytes]:
+        """Return the packets that a link carries."""
+        if sent.gso_size:
+            return gso.segments(sent.data, sent.gso_size)
+        if not (0 < mtu < len(sent.data) and self._is_exact):
+            return [sent.data]
+        packet = sent if isinstance(sent, Packet) else sent.as_packet()
+        return self._kernel.root.layer(packet.dst).ip.fragments(packet, mtu) or [sent.data]
+
     def hidden_by_nat(self, packet: Packet) -> list[ImpairedLink]:
         """Return the impairments of a packet after POSTROUTING that no veth can recognize."""
         connection = packet.ct
         if connection is None:
             return []
+        links = self._of_hidden_ends(packet, connection)
+        if self._untranslated and not packet.ct_reply:
+            links = self._of_hidden_port(connection) + links
+        self._report(links, packet, is_arriving=False)
+        return links
+
+    def _of_hidden_port(self, connection: Connection) -> list[ImpairedLink]:
+        """Return the one-sided impairments that a flow's first packets have missed."""
+        sent, port = connection.original, connection.reply.sport
+        waiting = self._untranslated.pop(sent, 0)
+        if waiting > 1:
+            self._untranslated[sent] = waiting - 1
+        if not waiting or port in (sent.sport, sent.dport):
+            return []
+        pod = self._ipv4_of.get(sent.src, sent.src)
+        links = self._between(pod, 0) if pod in self._pods else []
+        return [each for each in links if each.impairment.port == port]
+
+    def _of_hidden_ends(self, packet: Packet, connection: Connection) -> list[ImpairedLink]:
+        """Return the two-sided impairments whose pod is on another node and sees other ends."""
         arrived, opposite = connection.original, connection.reply
         if packet.ct_reply:
             arrived, opposite = opposite, arrived
@@ -168,9 +224,7 @@ class PodImpairments:
             found = impairments(missed, sender, receiver)
             links = self._links[key] = [ImpairedLink(each, self._kernel.rng) for each in found]
         ports = (0, arrived.sport, opposite.sport)
-        links = [each for each in links if each.impairment.port in ports]
-        self._report(links, packet, is_arriving=False)
-        return links
+        return [each for each in links if each.impairment.port in ports]
 
     def _links_of(self, device: Veth, peer: Veth, skb: Skb) -> list[ImpairedLink]:
         """Return the impairments that apply to a frame at this veth."""
@@ -187,6 +241,9 @@ class PodImpairments:
         if _is_traffic(skb):
             other, ports = self._other_end(skb.as_packet(), inbound)
             other = self._ipv4_of.get(other, other)
+            if inbound and links and other in self._pods and self._is_exact:
+                suffered = impairments(self._one_sided, self.targets(other), _UNKNOWN)
+                links = [each for each in links if each.impairment not in suffered]
             if inbound and other != pod and (other in self._pods or other in self._hosts):
                 links = links + self._between(other, pod)
             elif not inbound and other in self._hosts:
@@ -210,11 +267,22 @@ class PodImpairments:
 
     def _other_end(self, packet: Packet, inbound: bool) -> tuple[int, tuple[int, ...]]:
         """Return the real address of the pod's peer, and the ports before and after NAT."""
+        if not (packet.frag & FRAGMENT_MASK and self._is_exact):
+            return self._look_up(packet, inbound)
+        ident = self._kernel.root.layer(packet.dst).ip.split_fragment(packet)[0]
+        key = packet.src, packet.dst, ident, inbound
+        if not packet.frag & OFFSET_MASK:
+            _remember(self._fragmented, key, self._look_up(packet, inbound))
+        return self._fragmented.get(key, (packet.src if inbound else packet.dst, ()))
+
+    def _look_up(self, packet: Packet, inbound: bool) -> tuple[int, tuple[int, ...]]:
         key = tuple_of(packet)
         conntrack = self._kernel.root.netfilter.conntrack
         # Either way, this is the tuple of the packets that the pod sends.
         found = None if key is None else conntrack.lookup(key.inverse() if inbound else key)
         if found is None:
+            if key is not None and not inbound and self._has_ports and self._is_exact:
+                _remember(self._untranslated, key, self._untranslated.get(key, 0) + 1)
             return packet.src if inbound else packet.dst, (packet.sport, packet.dport)
         connection, pod_is_server = found
         peer = connection.original if pod_is_server else connection.reply

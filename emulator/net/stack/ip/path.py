@@ -372,7 +372,8 @@ class IpPath(ABC):
         if faults is not None and self._ns is self._ns.kernel.root:
             links = faults.hidden_by_nat(packet)
             if links:
-                return faults.impair(links, packet, partial(self._resume, out, packet, route))
+                resume = partial(self._resume, out, packet, route)
+                return faults.impair(links, packet, resume, route.mtu or out.mtu)
         return self._transmit(out, packet, route)
 
     def _resume(self, out: Device, original: Packet, route: Route, data: bytes) -> None:
