@@ -63,7 +63,7 @@ class NicImpairments:
         self._on_paths.clear()
         on_path = self._on_path if self._hops.depend_on_addresses else None
         for nic, properties in self._nics:
-            nic.impairments = None
+            earlier, nic.impairments = nic.impairments, None
             if faults or properties:
                 nic.impairments = LinkImpairments(
                     partial(self._outgoing, properties),
@@ -71,6 +71,8 @@ class NicImpairments:
                     return_links=self._incoming,
                     by_packet=on_path,
                 )
+                if nic.ns.kernel.behavior.exact_faults:
+                    nic.impairments.keep_queues(earlier, nic.ns.kernel.clock())
 
     def _outgoing(self, properties: tuple[Impairment, ...], ip: int) -> tuple[Impairment, ...]:
         return self._on_link(self._config.name, self._links.owner_of(ip)) + properties

@@ -53,6 +53,10 @@ class ImpairedLink:
                 found.append((at, packet))
         return found
 
+    def is_busy(self, now: float) -> bool:
+        """Report whether packets wait for the rate limit."""
+        return self._free_at > now
+
     def blocks(self, size: int) -> bool:
         """Report whether every IP packet of this size is dropped."""
         return self.impairment.loss == 100 or 0 < self.impairment.mtu < size

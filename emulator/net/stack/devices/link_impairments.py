@@ -53,6 +53,11 @@ class LinkImpairments:
         """Return whether packets to a neighbour may be impaired."""
         return self._by_packet is not None or ip in self._boundary or bool(self._impairments(ip))
 
+    def keep_queues(self, earlier: LinkImpairments | None, now: float) -> None:
+        """Let packets wait behind those of the object that this one replaces."""
+        if earlier is not None:
+            self._links = {key: link for key, link in earlier._links.items() if link.is_busy(now)}
+
     def _link(self, impairment: Impairment) -> ImpairedLink:
         link = self._links.get(impairment)
         if link is None:

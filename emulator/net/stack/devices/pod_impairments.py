@@ -70,10 +70,26 @@ class PodImpairments:
         # For translated packets, the addresses that other nodes see follow.
         self._links: dict[tuple[int, ...], list[ImpairedLink]] = {}
         self._is_exact = kernel.behavior.exact_faults
+        # The queues of the object that this one replaces, so that other faults do not empty them.
+        self._inherited: dict[tuple[tuple[int, ...], Impairment], ImpairedLink] = {}
+        if kernel.pod_impairments is not None and self._is_exact:
+            self._inherited = kernel.pod_impairments.busy_links()
         # What the first fragments of packets have revealed, for the others, which have no ports.
         self._fragmented: dict[tuple[int, int, int, bool], tuple[int, tuple[int, ...]]] = {}
         # How many packets of a flow have left a pod before conntrack knew their real port.
         self._untranslated: dict[Tuple, int] = {}
+
+    def busy_links(self) -> dict[tuple[tuple[int, ...], Impairment], ImpairedLink]:
+        """Return the links where packets wait for a rate limit, by addresses and impairment."""
+        now = self._kernel.clock()
+        own = {(key, each.impairment): each for key, links in self._links.items() for each in links}
+        return {key: link for key, link in (self._inherited | own).items() if link.is_busy(now)}
+
+    def _add_links(self, key: tuple[int, ...], found: tuple[Impairment, ...]) -> list[ImpairedLink]:
+        links = self._links[key] = [
+            self._inherited.pop((key, each), ImpairedLink(each, self._kernel.rng)) for each in found
+        ]
+        return links
 
     def set_endpoints(
         self,
@@ -221,8 +237,7 @@ class PodImpairments:
                     fault.affects(seen_sender, receiver) or fault.affects(sender, seen_receiver)
                 )
             ]
-            found = impairments(missed, sender, receiver)
-            links = self._links[key] = [ImpairedLink(each, self._kernel.rng) for each in found]
+            links = self._add_links(key, impairments(missed, sender, receiver))
         ports = (0, arrived.sport, opposite.sport)
         return [each for each in links if each.impairment.port in ports]
 
@@ -254,11 +269,8 @@ class PodImpairments:
         links = self._links.get((source, destination))
         if links is None:
             faults = self._two_sided if source and destination else self._one_sided
-            found: tuple[Impairment, ...] = impairments(
-                faults, self.targets(source), self.targets(destination)
-            )
-            links = [ImpairedLink(each, self._kernel.rng) for each in found]
-            self._links[source, destination] = links
+            found = impairments(faults, self.targets(source), self.targets(destination))
+            links = self._add_links((source, destination), found)
         return links
 
     def targets(self, ip: int) -> frozenset[Target]:
