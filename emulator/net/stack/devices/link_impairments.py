@@ -94,7 +94,7 @@ class LinkImpairments:
         overhead = _overhead(item)
         drop: Drop | None = None
         # All datagrams of a batch but the last have the same size.  Copies may not make it longer:
-        # a single datagram has no ``segment_size``, and a full batch is the most that a socket takes.
+        # a single datagram has no ``segment_size``, and a socket takes no more than a full batch.
         most = math.ceil(len(payload) / size) if behavior.exact_faults else math.inf
         batches: list[tuple[float, list[bytes]]] = []
         for begin in range(0, len(payload), size):

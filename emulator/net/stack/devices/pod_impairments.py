@@ -122,11 +122,13 @@ class PodImpairments:
             kernel.backlog(peer, skb)
             return None
         self._report(links, skb.as_packet() if _is_traffic(skb) else None, device.ns is kernel.root)
-        drop = self.impair(
-            links,
-            skb,
-            lambda data: kernel.backlog(peer, skb if data is skb.data else skb.with_data(data)),
-        )
+        # The receiver changes a frame, for example by NAT, so a duplicate needs a separate one.
+        copies = self._is_exact and any(each.impairment.duplicate for each in links)
+
+        def deliver(data: bytes) -> None:
+            kernel.backlog(peer, skb if data is skb.data and not copies else skb.with_data(data))
+
+        drop = self.impair(links, skb, deliver)
         observer = kernel.resolution_observer
         if drop is not None and observer is not None and kernel.sandbox is None:
             observer.dropped(skb, peer, drop)
@@ -175,9 +177,12 @@ class PodImpairments:
         """Return the packets that a link carries."""
         if sent.gso_size:
             return gso.segments(sent.data, sent.gso_size)
-        if not (0 < mtu < len(sent.data) and self._is_exact):
+        if not (mtu and self._is_exact):
             return [sent.data]
         packet = sent if isinstance(sent, Packet) else sent.as_packet()
+        mtu = min(mtu, packet.frag_size or mtu)
+        if len(sent.data) <= mtu:
+            return [sent.data]
         return self._kernel.root.layer(packet.dst).ip.fragments(packet, mtu) or [sent.data]
 
     def hidden_by_nat(self, packet: Packet) -> list[ImpairedLink]:

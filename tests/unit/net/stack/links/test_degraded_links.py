@@ -241,3 +241,74 @@ def test_an_impairment_has_a_readable_description() -> None:
         "default/a ↔ default/b loses 5 % of packets, delays packets by 100 ms ± 20 ms, "
         "carries 2 Mbit/s"
     )
+
+
+def test_a_fault_with_one_side_applies_once_between_its_pods(pods: Pods) -> None:
+    pods.fail(LinkFault((*cut("a").near, *cut("b").near), (), Impairment(delay_s=0.1)))
+    pods.round_trip(pods.a, B)  # resolves the neighbours
+    assert 0.2 <= pods.round_trip(pods.a, B) < 0.21
+    assert 0.2 <= pods.round_trip(pods.a, SERVICE) < 0.21
+
+
+def datagram_times(pods: Pods, *sizes: int, to: str = B, port: int = 7000) -> list[float]:
+    """Send datagrams of a new flow from a, and return when they arrive at b's port 7000."""
+    sender, receiver = pods.a.sockets.udp_bind(0, 0), pods.b.sockets.udp_bind(0, 7000)
+    began, times = pods.segment.now, []
+    for size in sizes:
+        sender.send(bytes(size), Endpoint(parse_ip(to), port))
+    for _ in range(100):
+        pods.segment.advance(0.01)
+        while receiver.receive() is not None:
+            times.append(round(pods.segment.now - began - 0.01, 1))
+    sender.close()
+    receiver.close()
+    return times
+
+
+def translate_port(pods: Pods, *, masquerades: bool = False) -> None:
+    """Forward the Service's UDP port 80 to port 7000."""
+    rules = f"-I PREROUTING -d {SERVICE} -p udp -j DNAT --to-destination {B}:7000\n"
+    rules += f"-A POSTROUTING -d {B} -p udp -j MASQUERADE\n" if masquerades else ""
+    pods.segment.kernels[0].root.netfilter.restore(f"*nat\n{rules}COMMIT\n")
+    assert pods.reaches(pods.a, B)
+
+
+def test_a_fault_of_a_port_applies_to_all_fragments(pods: Pods) -> None:
+    assert pods.reaches(pods.a, B)
+    pods.fail(cut("a", "b", loss=0, rate=80_000, port=7000))
+    assert datagram_times(pods, 4000) == [0.4]
+
+
+def test_a_clients_fault_of_a_port_applies_to_the_first_packets_to_a_service(pods: Pods) -> None:
+    translate_port(pods)
+    pods.fail(cut("a", loss=0, delay_s=0.1, port=7000))
+    assert datagram_times(pods, 10, 10, 10, to=SERVICE, port=80) == [0.1] * 3
+
+
+@pytest.mark.parametrize(("mtu", "arrivals"), [(1500, 1), (1400, 0)])
+def test_behind_nat_an_mtu_applies_to_fragments(pods: Pods, mtu: int, arrivals: int) -> None:
+    translate_port(pods, masquerades=True)
+    pods.fail(cut("a", "b", loss=0, mtu=mtu))
+    assert len(datagram_times(pods, 4000, to=SERVICE, port=80)) == arrivals
+
+
+def test_another_fault_does_not_empty_the_queue_of_a_rate_limit(pods: Pods) -> None:
+    assert pods.reaches(pods.a, B)
+    limit = cut("a", "b", loss=0, rate=8000)
+    pods.fail(limit)
+    pods.a.sockets.udp_bind(0, 0).send(bytes(472), Endpoint(parse_ip(B), 9))
+    pods.segment.settle()
+    pods.fail(limit, cut("c"))
+    assert datagram_times(pods, 72) == [0.6]
+
+
+def test_a_duplicate_to_a_service_is_translated_like_the_original(pods: Pods) -> None:
+    translate_port(pods)
+    pods.segment.kernels[0].root.sysctl["net.bridge.bridge-nf-call-iptables"] = 1
+    pods.fail(cut("a", loss=0, duplicate=100, one_way=True))
+    receiver = pods.b.sockets.udp_bind(0, 7000)
+    pods.a.sockets.udp_bind(0, 0).send(b"once", Endpoint(parse_ip(SERVICE), 80))
+    pods.segment.advance(0.1)
+    first, second = receiver.receive(), receiver.receive()
+    assert first is not None
+    assert first == second

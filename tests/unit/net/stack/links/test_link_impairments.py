@@ -60,3 +60,11 @@ def test_the_copy_of_a_datagram_is_a_separate_datagram() -> None:
 
 def test_copies_do_not_make_a_batch_longer() -> None:
     assert duplicated(Egress(3, "vxlan", b"aabbc", 2)) == [b"aaaabb", b"bbc", b"c"]
+
+
+def test_a_queue_outlasts_the_replacement_of_the_impairments() -> None:
+    old, new = (LinkImpairments(lambda _: (Impairment(rate=8),), random.Random(0)) for _ in "ab")
+    item = Egress(3, "carrier", packet(1, 3), 0)
+    assert old.carry(item, 0.0) == [(24.0, item)]
+    new.keep_queues(old, 1.0)
+    assert new.carry(item, 1.0) == [(48.0, item)]
