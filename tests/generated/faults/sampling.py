@@ -2,28 +2,48 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 import random
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from tests.generated.faults.rows import CLUSTER_DIMENSIONS, Case
+from tests.generated.faults.rows import CLUSTER_DIMENSIONS, Case, Setup
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from tests.generated.faults.rows import Row
+
+    Values = Mapping[str, str]
 
 # Two labels of a case, in alphabetical order.
 Pair = tuple[str, str]
 
 
+@functools.cache
+def _space(
+    dimensions: tuple[tuple[str, tuple[str, ...]], ...], allows: Callable[[Values], bool]
+) -> tuple[list[Values], dict[str, set[int]]]:
+    """Return the valid combinations, and their positions by label.  Many rows have the same."""
+    names, ranges = zip(*dimensions, strict=True)
+    valid, positions = [], defaultdict(set)
+    for combination in itertools.product(*ranges):
+        values = dict(zip(names, combination, strict=True))
+        if allows(values) and Setup(*combination[: len(Setup._fields)]).is_valid:
+            for label in values.items():
+                positions[label].add(len(valid))
+            valid.append(values)
+    return valid, {"=".join(label): each for label, each in positions.items()}
+
+
+def _space_of(row: Row) -> tuple[list[Values], dict[str, set[int]]]:
+    return _space((*{**CLUSTER_DIMENSIONS, **row.dimensions}.items(),), row.allows)
+
+
 def all_cases(row: Row) -> list[Case]:
     """Return every valid case of a row."""
-    dimensions = {**CLUSTER_DIMENSIONS, **row.dimensions}
-    combinations = itertools.product(*dimensions.values())
-    cases = (Case(row, dict(zip(dimensions, each, strict=True))) for each in combinations)
-    return [case for case in cases if case.setup.is_valid and row.allows(case.values)]
+    return [Case(row, values) for values in _space_of(row)[0]]
 
 
 def pairs_of(labels: Iterable[str]) -> set[Pair]:
@@ -35,11 +55,9 @@ class _Choices:
     """The valid cases of one row, by their labels."""
 
     def __init__(self, row: Row) -> None:
-        self._cases = all_cases(row)
-        self._with: dict[str, set[int]] = defaultdict(set)
-        for index, case in enumerate(self._cases):
-            for label in case.labels:
-                self._with[label].add(index)
+        self._row = row
+        self._valid, positions = _space_of(row)
+        self._with = {f"row={row.name}": {*range(len(self._valid))}, **positions}
         self.pairs = {
             (one, other)
             for one, other in pairs_of(self._with)
@@ -62,8 +80,8 @@ class _Choices:
                 if label not in chosen and not left.isdisjoint(indexes)
             )
             chosen.append(max(possible, key=merit))
-            left &= self._with[chosen[-1]]
-        return self._cases[left.pop()]
+            left = left & self._with[chosen[-1]]
+        return Case(self._row, self._valid[left.pop()])
 
 
 def sample(rows: Sequence[Row], seed: int) -> list[Case]:
