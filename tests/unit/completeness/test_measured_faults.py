@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from podwire.emulator.base.fault_kinds import KINDS, names_of
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.userland.shell.commands.link import tc
 from tests.generated.faults.table import ROWS
@@ -25,7 +25,7 @@ def qdisc_parameters() -> dict[str, set[str]]:
     return {kind: {*map(str.lower, parameters)} for kind, *parameters in qdiscs}
 
 
-@pytest.mark.parametrize("kind", names_of("link"))
+@pytest.mark.parametrize("kind", KINDS)
 def test_every_option_of_a_fault_is_measured(kind: str) -> None:
     assert measured_options(kind) == {*KINDS[kind].options}
 
