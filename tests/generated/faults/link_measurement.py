@@ -132,7 +132,11 @@ class Measurement:
                 await self._exchange(inject, faults, effects)
         if any(pod.startswith("host") for pod in self._ends):
             await scene.forget_path_mtus()
-        return [*self._problems, *dict.fromkeys(scene.ledger.errors)]
+        errors = dict.fromkeys(scene.ledger.errors)
+        if self._packets == "fragments" and any(each.corrupt for each in effects):
+            # Bit errors in two fragments can cancel out in the datagram's checksum.
+            errors.pop(f"a changed message of {self._size} bytes arrived", None)
+        return [*self._problems, *errors]
 
     async def _heal(self, faults: contextlib.AsyncExitStack) -> None:
         await faults.aclose()
