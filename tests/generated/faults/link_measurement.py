@@ -66,7 +66,7 @@ class Measurement:
         self._headers = (40 if self._is_ipv6 else 20) + (20 if self._protocol == "tcp" else 8)
         self._tunnel = TUNNEL_BYTES[case.setup.network][self._is_ipv6]
         self._mtu = min(scene.mtus[pod] for pod in self._ends)
-        if self._ends != ("host-0", "host-1") and self.placement.server != "local":
+        if self.placement.server not in ("host-1", "local"):
             # With IPv6, flannel's pods have a larger MTU than its tunnel.
             self._mtu = min(self._mtu, NODE_MTU - int(self._tunnel.low))
         self._count = MESSAGES[case.setup.time]
