@@ -288,7 +288,8 @@ class ClusterFaults(ClusterObjects):
         """Keep a link fault active during the block, and count its packets."""
         injector, faults = await self._plan(name, near, far, options)
         counted_faults = self._machines.counted_faults
-        injected = await counted_faults.prepare([e for e in faults if isinstance(e, LinkFault)])
+        links = [each for each in injector.as_stored(faults) if isinstance(each, LinkFault)]
+        injected = await counted_faults.prepare(links)
         async with self._active(injector, faults, injected._final_count):
             counted_faults.begin(injected)
             began_at = cluster_time()

@@ -108,6 +108,10 @@ class Injector(Planner):
             for (name, reason), names in sorted(found.items())
         ]
 
+    def as_stored(self, faults: Iterable[Fault]) -> list[Fault]:
+        """Return faults in the form in which ``add`` stores them, and nodes report them."""
+        return [*faults]
+
     async def add(self, faults: Sequence[Fault], *, replace: bool = False) -> Faults:
         """Inject faults, and return those that they have replaced.
 

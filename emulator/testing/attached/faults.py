@@ -33,18 +33,20 @@ class RecordingInjector(Injector):
         super().__init__(status, *injector_parts(status))
         self._ledger = ledger
 
-    def _owned(self, faults: Iterable[Fault]) -> list[Fault]:
+    def as_stored(self, faults: Iterable[Fault]) -> list[Fault]:
+        """See ``Injector``."""
         return [replace(fault, owner=self._ledger.run) for fault in faults]
 
     async def add(self, faults: Sequence[Fault], *, replace: bool = False) -> Faults:
         """See ``Injector``."""
         if not all(map(is_of_machine, faults)):
             self._ledger.write(StoredFaults(time.time(), self._ledger.run), "faults")
-        return await super().add(self._owned(faults), replace=replace)
+        return await super().add(self.as_stored(faults), replace=replace)
 
     async def _fail_machine(self, fault: ProcessFault) -> None:
         key, active = _key(fault), self._failed.get(fault.machine)
-        if active is not None and (key in self._ledger.entries or self._owned([active]) != [fault]):
+        is_same = active is not None and self.as_stored([active]) == [fault]
+        if active is not None and (key in self._ledger.entries or not is_same):
             raise UsageError(active.with_remedy())
         entry = FailedMachine(time.time(), fault.machine, fault.kind, fault.delay_s)
         self._ledger.write(entry, key)
@@ -61,7 +63,7 @@ class RecordingInjector(Injector):
 
     async def heal(self, faults: Iterable[Fault]) -> None:
         """See ``Injector``."""
-        owned = self._owned(faults)
+        owned = self.as_stored(faults)
         await super().heal(fault for fault in owned if not is_of_machine(fault))
         keys = [_key(fault) for fault in owned if is_of_machine(fault)]
         if not keys:

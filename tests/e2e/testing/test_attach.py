@@ -7,6 +7,7 @@ import contextlib
 import json
 import linecache
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -475,6 +476,22 @@ async def test_the_users_faults_stay_although_the_test_had_the_same(user: User) 
     async with cluster:
         assert len(await faults_of(cluster)) == 3
     user.podwire("heal")
+
+
+async def test_a_runs_faults_count_packets_and_warn_of_a_miss(user: User) -> None:
+    async with Cluster.attach(user.name) as cluster:
+        ping = ("node-0", "ping", "-c", "3", "-i", "0.2", "-W", "1", "node-1")
+        async with cluster.impair("node-0", "node-1", loss=100, one_way=True) as fault:
+            await cluster.exec(*ping)
+            assert fault.packets >= 3
+            [shown] = user.status()["cuts"]
+            assert shown["packets"] >= 3
+            assert re.search(r"it matched \d+ of your packets", user.podwire("heal").out)
+        assert fault.packets >= 3
+        with pytest.warns(RuntimeWarning, match="matched none of the test's packets"):
+            async with cluster.impair("client", "web", port=81, loss=100) as missing:
+                await cluster.exec(*ping)
+        assert missing.packets == 0
 
 
 async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:
