@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.kubelet.core.texts import EXEC_FAILED, EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet, RedirectError
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import READ_BYTES, Buffer, os_error_text
 from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
@@ -136,6 +137,9 @@ async def _exec(probe: ProbeSpec, container: Container) -> ProbeResult:
     if not command or not container.can_execute(command[0]):
         word = command[0] if command else ""
         raise _exec_error(EXEC_FAILED + EXECUTABLE_NOT_FOUND.format(word))
+    # Faults count the packets of the command's sockets as the cluster's.
+    caller = CURRENT_OWNER.get()
+    CURRENT_OWNER.set(Owner("kubelet", 0, None, is_probe=True))
     try:
         async with asyncio.timeout(probe.timeout_s):
             code = await container.execute(
@@ -143,6 +147,8 @@ async def _exec(probe: ProbeSpec, container: Container) -> ProbeResult:
             )
     except TimeoutError:
         return ProbeResult(False, f'command "{" ".join(command)}" timed out')
+    finally:
+        CURRENT_OWNER.set(caller)
     text = output.data[:MAX_OUTPUT_BYTES].decode("utf-8", "replace")
     # A real image's command turns out to be missing only when it is started.
     if code and text.startswith(EXEC_FAILED):

@@ -65,8 +65,10 @@ class NodeFaults:
         self._kernel = kernel
         self._links = links
         self._boundary = boundary
-        # None while there is no link fault.
+        # None while there is no link fault, and the node is not watching for a request.
         self._meter: FaultMeter | None = None
+        self._is_watching = False
+        self._noticed_at = 0.0
         self.programs = ProgramFaults(config.name, env.clock.time, config.root)
         self._state = FaultState(is_routed=config.topology.is_routed)
         # The faults that this node's report is for.
@@ -176,13 +178,28 @@ class NodeFaults:
         """Apply the stored faults, for clients of earlier releases."""
         await self.join()
 
-    def tallies(self) -> NodeTallies:
-        """Return the packets that each link fault has matched on this node."""
-        return {"tallies": [], "addresses": {}} if self._meter is None else self._meter.report()
+    def tallies(self, watch: bool = False) -> NodeTallies:
+        """Return the packets that each link fault has matched on this node.
+
+        With ``watch``, the user's next request changes ``noticed_at``, even without a fault.
+        """
+        if watch:
+            self._is_watching = True
+            self._count_packets()
+        report: NodeTallies = {"tallies": [], "addresses": {}}
+        if self._meter is not None:
+            report = self._meter.report()
+        report["noticed_at"] = self._noticed_at
+        return report
+
+    def _notice_request(self) -> None:
+        self._noticed_at = max(self._env.clock.time(), math.nextafter(self._noticed_at, math.inf))
+        self._is_watching = False
+        self._count_packets()
 
     async def read_tallies(self, call: Call) -> NodeTallies:
         """Return ``tallies``."""
-        return self.tallies()
+        return self.tallies(call.param("watch", bool, False))
 
     async def incident_obstacle(self, call: Call) -> str:
         """Return why an incident has no effect on this node at present, or ""."""
@@ -282,12 +299,13 @@ class NodeFaults:
     def _count_packets(self) -> None:
         """Keep a tally for each link fault."""
         faults = [each for each in self._state.faults if isinstance(each, LinkFault)]
-        if faults:
+        if faults or self._is_watching:
             if self._meter is None:
                 from podwire.agents.node.fault_counts.meter import FaultMeter  # only for faults
 
                 self._meter = FaultMeter(self._config, self._kernel, self._boundary, self._pods)
             self._meter.apply(faults, self._env.clock.time())
+            self._meter.on_request = self._notice_request if self._is_watching else None
         elif self._meter is not None:
             self._meter.close()
             self._meter = None

@@ -18,6 +18,8 @@ class Owner:
     gid: int = 0
     # The shell or command that runs it in the foreground, and with which it is killed.
     parent: Owner | None = None
+    # Whether a kubelet's exec probe has started it.
+    is_probe: bool = False
 
     def is_part_of(self, process: Owner | None) -> bool:
         """Return whether it is ``process``, or runs in the foreground of ``process``."""
@@ -28,3 +30,9 @@ class Owner:
 
 
 CURRENT_OWNER: Final[ContextVar[Owner | None]] = ContextVar("owner", default=None)
+
+
+def is_in_probe() -> bool:
+    """Return whether the running program is part of a kubelet's exec probe."""
+    owner = CURRENT_OWNER.get()
+    return owner is not None and owner.is_probe

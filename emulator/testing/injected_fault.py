@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -11,11 +12,11 @@ from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.cluster.faults.counts import FaultCount, Ledger, read_in_process, read_tallies
-from podwire.emulator.cluster.faults.misses import describe_miss
+from podwire.emulator.cluster.faults.misses import describe_miss, met_no_traffic
 from podwire.emulator.host.control.in_process import InProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.cluster.faults.counts import Reading
     from podwire.emulator.cluster.faults.misses import Period
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 # Assertions depend on the counts, so a node on a busy host gets more time than for a display.
 READ_TIMEOUT_S: Final = 3.0
+# The modules between a test's ``async with`` and the end of its block.
+_CALLERS: Final = ("podwire.", "contextlib")
+_AWAITING: Final = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 class Machines(Protocol):
@@ -58,6 +62,8 @@ class InjectedFault:
         self._is_active = True
         # Whether an enclosing block has an equal fault, with which this one shares its tallies.
         self._is_repeated = False
+        # Whether the block has ended without any traffic of the user's; a schedule reports that.
+        self._met_no_traffic = False
         # The user's packets and the cluster's: before the block, and the highest sums so far.
         self._before = self._highest = (0, 0)
 
@@ -151,23 +157,52 @@ class CountedFaults:
             status = self._machines.initial_status
         except UsageError:
             return  # the cluster has stopped during the block
+        injected._met_no_traffic = all(
+            met_no_traffic(each, injected._ledger, status, period) for each in injected._faults
+        )
         misses = [
             describe_miss(each, injected._ledger, status, period) for each in injected._faults
         ]
         if misses and all(misses):
-            show_warning(
+            warn_of_miss(
                 f"the fault '{injected}' matched none of the test's packets, whose path was:\n"
-                f"{misses[0]}.\nIf that is intended, pass warn_if_missed=False.",
-                RuntimeWarning,
+                f"{misses[0]}"
             )
 
+    async def watch_requests(self) -> dict[str, float]:
+        """Make the nodes notice the user's next request; return the argument of ``has_sent``."""
+        return _noticed(await _read(self._machines, watch=True))
 
-async def _read(machines: Machines) -> Reading | None:
+    async def has_sent(self, before: Mapping[str, float]) -> bool:
+        """Return whether the user's programs have sent a request since ``watch_requests``."""
+        now = _noticed(await _read(self._machines))
+        return any(at and at != before.get(name, at) for name, at in now.items())
+
+
+def _noticed(reading: Reading | None) -> dict[str, float]:
+    reports = {} if reading is None else reading.reports
+    return {name: report.get("noticed_at", 0) for name, report in reports.items()}
+
+
+def warn_of_miss(text: str) -> None:
+    """Show the warning about a miss, at the test's ``async with`` if the test is the caller."""
+    level, frame = 1, inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__", "").startswith(_CALLERS):
+        is_awaited = frame.f_code.co_flags & inspect.CO_COROUTINE
+        level, frame = level + 1, frame.f_back
+        if is_awaited and frame is not None and not frame.f_code.co_flags & _AWAITING:
+            frame = None  # the event loop has called a task of Podwire's
+    text += ".\nIf that is intended, pass warn_if_missed=False."
+    show_warning(text, RuntimeWarning, stacklevel=0 if frame is None else level)
+
+
+async def _read(machines: Machines, *, watch: bool = False) -> Reading | None:
     """Return the tallies, or None if the cluster has stopped."""
     with contextlib.suppress(PodwireError, OSError):
         if isinstance(machines.transport, InProcess):
-            return _read_blocking(machines)
-        return await read_tallies(await machines.status(), machines.transport, READ_TIMEOUT_S)
+            return read_in_process(machines.initial_status, machines.transport, watch=watch)
+        status = await machines.status()
+        return await read_tallies(status, machines.transport, READ_TIMEOUT_S, watch=watch)
     return None
 
 

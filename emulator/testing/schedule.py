@@ -40,6 +40,7 @@ from podwire.emulator.net.fault_settings import TIMES, impairment_of, parse_sett
 from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.blocks import check_text
+from podwire.emulator.testing.injected_fault import warn_of_miss
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -65,6 +66,11 @@ class Entry(NamedTuple):
     kind: FaultKind
     places: tuple[str, ...]
     options: dict[str, Any]
+
+    @property
+    def counts_packets(self) -> bool:
+        """Whether it is a link fault, which can miss the test's traffic."""
+        return self.kind.name in ("cut", "impair")
 
     @property
     def ends_s(self) -> float:
@@ -341,7 +347,7 @@ async def inject(
 
     For a link fault, return the object that has its count.
     """
-    switches = {"warn_if_missed": warn_if_missed} if entry.kind.name in ("cut", "impair") else {}
+    switches = {"warn_if_missed": warn_if_missed} if entry.counts_packets else {}
     injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options, **switches)
     if not entry.kind.lasts:
         await injecting
@@ -350,6 +356,40 @@ async def inject(
     async with injecting as injected:
         await while_active()
     return injected
+
+
+@contextlib.asynccontextmanager
+async def _warning_if_mistimed(
+    cluster: ClusterFaults, entries: list[Entry], begun: Mapping[int, InjectedFault | None]
+) -> AsyncGenerator[None]:
+    """Warn of the link faults that were not active when the block's programs sent their packets.
+
+    ``begun`` receives the indexes of the entries that begin, and their counts when they end.
+    """
+    links = {index: entry for index, entry in enumerate(entries) if entry.counts_packets}
+    if not links:
+        yield
+        return
+    counted_faults = cluster._machines.counted_faults
+    before = await counted_faults.watch_requests()
+    try:
+        yield
+    except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
+        links = {}  # the block has not sent all that it was meant to
+        raise
+    finally:
+        lines = []
+        for index, entry in links.items():
+            name = f"{entry.kind} of {' and '.join(entry.places)} at {entry.at_s:g} s"
+            if index not in begun:
+                lines.append(f"  the {name} never began, because the block ended first\n")
+            elif (injected := begun[index]) is not None and injected._met_no_traffic:
+                lines.append(f"  the {name} met no traffic: all of it was outside that time\n")
+        if lines and await counted_faults.has_sent(before):
+            warn_of_miss(
+                "a scheduled fault matched none of the test's packets:\n"
+                f"{''.join(lines)}Change 'at' or 'for', or send requests until the fault has ended"
+            )
 
 
 @contextlib.asynccontextmanager
@@ -367,6 +407,7 @@ async def keep_schedule(
     entries = _sorted(entries)
     predecessors = _predecessors(entries, canonical, first.is_machine, first.members)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
+    begun: dict[int, InjectedFault | None] = {}
 
     async def run_entry(index: int, entry: Entry) -> None:
         await wait_for(over, entry.at_s)
@@ -375,20 +416,22 @@ async def keep_schedule(
         if not over.is_set():
             if entry in unresolved:
                 unresolved.remove(entry)
-            await inject(
+            begun[index] = None  # an error in the block cancels this task
+            begun[index] = await inject(
                 cluster, entry, lambda: wait_for(over, entry.lasts_s), warn_if_missed=warn_if_missed
             )
         healed[index].set()
 
-    with single_error(), cluster._journal.block("schedule"):
-        async with asyncio.TaskGroup() as group:
-            for index, entry in enumerate(entries):
-                group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
-            try:
-                await asyncio.sleep(0)  # the tasks set their timers before the block begins
-                yield
-            finally:
-                over.set()
+    async with _warning_if_mistimed(cluster, entries if warn_if_missed else [], begun):
+        with single_error(), cluster._journal.block("schedule"):
+            async with asyncio.TaskGroup() as group:
+                for index, entry in enumerate(entries):
+                    group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
+                try:
+                    await asyncio.sleep(0)  # the tasks set their timers before the block begins
+                    yield
+                finally:
+                    over.set()
     # A block that ends early must not hide a misspelled pod.
     for entry in unresolved:
         await (await injector()).plan(entry.kind, *entry.places, **entry.options)

@@ -37,7 +37,7 @@ class FlowLog:
     def __init__(self, fault: LinkFault, ownership: Ownership) -> None:
         self._fault = fault
         self._ownership = ownership
-        self._flows: dict[tuple[Ends, bool], SentFlow] = {}
+        self._flows: dict[tuple[Ends, bool, bool], SentFlow] = {}
         self.is_complete = True
 
     def add(
@@ -46,10 +46,11 @@ class FlowLog:
         *,
         is_reply: bool,
         is_from_host: bool,
+        is_probe: bool,
         targets: Callable[[int], Set[Target]],
     ) -> None:
         """Note a packet that was sent here; ``targets`` returns those that an address matches."""
-        key = ends._replace(client_port=0), is_reply
+        key = ends._replace(client_port=0), is_reply, is_probe
         if key in self._flows:
             return
         if len(self._flows) >= MAX_FLOWS:
@@ -66,6 +67,7 @@ class FlowLog:
             "dialed_port": ends.dialed_port if has_ports else 0,
             "is_reply": is_reply,
             "is_from_host": is_from_host,
+            "is_probe": is_probe,
             "sender": self._ownership.pods.get(ends.server if is_reply else ends.client, ""),
             "forward": self._applies(client, server),
             "backward": self._applies(server, client),

@@ -12,6 +12,7 @@ import copy
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.fault_counts.exec_probes import MAX_CONNECTIONS
 from podwire.agents.node.fault_counts.flows import FlowLog, is_activity
 from podwire.agents.node.fault_counts.ownership import Ownership
 from podwire.agents.node.fault_counts.tunnels import Tunnels, segments_of
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.fault_counts.exec_probes import Connection
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
     from podwire.emulator.net.faults import Impairment, LinkFault, Target
     from podwire.emulator.net.stack.devices.underlay import Egress
@@ -52,15 +54,28 @@ class Tally:
         self.cluster_packets = 0
         # Only for a fault between machines: the user's stranded packets, by destination.
         self.stranded: Counter[int] = Counter()
+        # The part of ``packets`` that may be exec probes', which only their own node recognizes.
+        self._remote: Counter[Connection] = Counter()
+        self._remote_packets = 0
+        self._ownership = ownership
         self.has_probes = False
         self.flows = FlowLog(fault, ownership)
 
-    def add(self, count: int, *, is_users: bool) -> None:
-        """Count packets that the fault has matched."""
-        if is_users:
-            self.packets += count
-        else:
+    @property
+    def may_have_missed(self) -> bool:
+        """Whether none of the matched packets is certainly the user's."""
+        return self.packets == self._remote_packets
+
+    def add(self, count: int, users_packet: Packet | None) -> None:
+        """Count packets that the fault has matched: one of the user's, or else the cluster's."""
+        if users_packet is None:
             self.cluster_packets += count
+            return
+        self.packets += count
+        connection = self._ownership.remote_connection(users_packet)
+        if connection and (connection in self._remote or len(self._remote) < MAX_CONNECTIONS):
+            self._remote[connection] += count
+            self._remote_packets += count
 
     def copy(self) -> Tally:
         """Return a tally with the same counts."""
@@ -76,10 +91,15 @@ class Tally:
             "packets": self.packets,
             "cluster_packets": self.cluster_packets,
             "stranded": {format_ip(dst): count for dst, count in self.stranded.items()},
+            "remote": {_name_of(each): count for each, count in self._remote.items()},
             "has_probes": self.has_probes,
-            "flows": [] if self.packets else self.flows.to_json(),
+            "flows": self.flows.to_json() if self.may_have_missed else [],
             "has_all_flows": self.flows.is_complete,
         }
+
+
+def _name_of(connection: Connection) -> str:
+    return " ".join(map(str, connection))
 
 
 class FaultMeter:
@@ -92,11 +112,13 @@ class FaultMeter:
         boundary: Kernel,
         list_pods: Callable[[], Iterable[tuple[str, Sequence[str]]]],
     ) -> None:
+        # If it is set, it is called for each packet that a client of the user's sends.
+        self.on_request: Callable[[], None] | None = None
         self._own_machine = machines(config.name)
         self._kernel = kernel
         self._kernels = (kernel, boundary)
         self._tunnels = Tunnels(kernel.root)
-        self.ownership = Ownership(kernel, config.pod_network.pod_cidrs, list_pods)
+        self.ownership = Ownership(kernel, config.topology, config.pod_network.pod_cidrs, list_pods)
         self._tallies: dict[LinkFault, Tally] = {}
         # The tallies of the faults between machines; those of different owners can share a key.
         self._at_nics: dict[Impairment, list[Tally]] = {}
@@ -132,7 +154,11 @@ class FaultMeter:
         unique = (each for each in own if root.device(each.dev).kind != "dummy")
         addresses = {format_ip(each.ip): "" for each in unique if each.scope == "global"}
         addresses |= {format_ip(address): key for address, key in self.ownership.pods.items()}
-        return {"tallies": [each.to_json() for each in tallies], "addresses": addresses}
+        return {
+            "tallies": [each.to_json() for each in tallies],
+            "addresses": addresses,
+            "exec_probes": [*map(_name_of, self.ownership.probes.connections())],
+        }
 
     def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
         """See ``FaultObserver``."""
@@ -143,7 +169,7 @@ class FaultMeter:
             is_users = packet is not None and self.ownership.is_users(packet)
             for tally in tallies:
                 if packet is None or not self._was_counted_on_arrival(tally.fault, packet):
-                    tally.add(count, is_users=is_users)
+                    tally.add(count, packet if is_users else None)
 
     def _was_counted_on_arrival(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether this node relays a packet between two links that both have the fault."""
@@ -170,7 +196,7 @@ class FaultMeter:
             is_users = inner is not None and self.ownership.is_users(inner)
             for fault in faults & self._tallies.keys():
                 if not (is_arriving and inner and self._was_counted_at_sender(fault, inner)):
-                    self._tallies[fault].add(count, is_users=is_users)
+                    self._tallies[fault].add(count, inner if is_users else None)
                     self._tallies[fault].has_probes |= inner is not None and not is_users
 
     def _was_counted_at_sender(self, fault: LinkFault, packet: Packet) -> bool:
@@ -184,19 +210,28 @@ class FaultMeter:
 
     def sent(self, ns: NetNs, data: bytes) -> None:
         """See ``FaultObserver``."""
-        idle = [each for each in self._tallies.values() if not each.packets]
-        if not idle or not ip.has_header(data) or ip.is_later_fragment(data):
+        idle = [each for each in self._tallies.values() if each.may_have_missed]
+        if not ip.has_header(data) or ip.is_later_fragment(data):
             return
         packet, ownership = Packet(data), self.ownership
         ends = ownership.ends_of(packet) if is_activity(packet) else None
-        if ends is None or not ownership.is_users_connection(ends):
+        if ends is None:
+            return
+        is_probe = ownership.is_exec_probe(ends)
+        if not (is_probe or ownership.is_users_connection(ends)):
             return
         is_reply = packet.src != ends.client or (packet.sport not in (0, ends.client_port))
         is_from_host = not is_reply and self._is_for_host(ns, packet)
         for tally in idle:
             tally.flows.add(
-                ends, is_reply=is_reply, is_from_host=is_from_host, targets=self._targets
+                ends,
+                is_reply=is_reply,
+                is_from_host=is_from_host,
+                is_probe=is_probe,
+                targets=self._targets,
             )
+        if self.on_request is not None and not (is_reply or is_probe):
+            self.on_request()
 
     def _is_for_host(self, ns: NetNs, packet: Packet) -> bool:
         """Return whether a user's packet comes from a socket that relays for the host."""

@@ -3,13 +3,14 @@
 Both directions of a connection belong to its client, so a response of cluster DNS to a user's pod
 is the user's, and that pod's response to a kubelet's probe is the cluster's.  Conntrack supplies
 the ends from before NAT.  On a node's own address, the sockets of commands and containers have an
-owner, and those of daemons have none.
+owner, and those of daemons have none.  Only the client's node can recognize an exec probe.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.node.fault_counts.exec_probes import ExecProbes
 from podwire.agents.node.fault_counts.tunnels import is_encrypted_traffic
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
@@ -22,14 +23,18 @@ from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from podwire.agents.node.fault_counts.exec_probes import Connection
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.packet import Packet
+    from podwire.emulator.net.topology import Topology
 
 SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "metallb-system")
 # BGP, Weave and gossip.  Gossip probes tunnels from addresses in the pods' range, and a daemon's
 # socket inherits an owner if that program's packet has made the daemon reconnect.
 _PEER_PORTS: Final = (179, 6783, 7946)
+# Those of the API server and etcd, where they share a node's address.
+_SERVER_PORTS: Final = (6443, 2379)
 # The type and code of echo requests and replies in both IP versions, as conntrack has them.
 _ECHO_REQUESTS: Final = (8 << 8, 128 << 8)
 _ECHO_REPLIES: Final = (0, 129 << 8)
@@ -46,6 +51,11 @@ class Ends(NamedTuple):
     dialed: int
     dialed_port: int
 
+    @property
+    def connection(self) -> Connection:
+        """The fields by which the reports of different nodes refer to it."""
+        return self.proto, self.client, self.client_port
+
 
 class Ownership:
     """What one node knows about the owners of addresses and sockets."""
@@ -53,11 +63,17 @@ class Ownership:
     def __init__(
         self,
         kernel: Kernel,
+        topology: Topology,
         pod_ranges: Sequence[Prefix],
         list_pods: Callable[[], Iterable[tuple[str, Sequence[str]]]],
     ) -> None:
         """``list_pods`` yields the key and the addresses of each pod with a network of its own."""
         self._root = kernel.root
+        self.probes = ExecProbes(kernel)
+        servers = [*topology.of_kind("server")]
+        self._server_addresses = {ip for each in servers for ip in each.addresses}
+        hosts = (topology.by_name.get(each.runs_on) for each in servers)
+        self._shared_addresses = {ip for each in hosts if each is not None for ip in each.addresses}
         self._pod_ranges = pod_ranges
         self._list_pods = list_pods
         self._pods: dict[int, str] | None = None
@@ -65,6 +81,7 @@ class Ownership:
     def pods_changed(self) -> None:
         """Forget the addresses of the node's pods."""
         self._pods = None
+        self.probes.pods_changed()
 
     @property
     def pods(self) -> dict[int, str]:
@@ -106,6 +123,21 @@ class Ownership:
 
     def is_users_connection(self, ends: Ends) -> bool:
         """Return whether a connection is the user's."""
+        return self._is_of_users_program(ends) and not self.is_exec_probe(ends)
+
+    def is_exec_probe(self, ends: Ends) -> bool:
+        """Return whether an exec probe on this node has opened a connection."""
+        key = ends.proto, ends.client, ends.dialed, ends.client_port, ends.dialed_port
+        return self.is_local(ends.client) and self.probes.has_opened(key)
+
+    def remote_connection(self, packet: Packet) -> Connection | None:
+        """Return a packet's connection if another node's pod, or its probe, has opened it."""
+        ends = self.ends_of(packet)
+        if ends is None or self.is_local(ends.client) or not self._is_in_pod_range(ends.client):
+            return None
+        return ends.connection
+
+    def _is_of_users_program(self, ends: Ends) -> bool:
         proto, client, client_port, server, port, dialed, dialed_port = ends
         if proto in (ICMP, ICMPV6):
             return port in _ECHO_REQUESTS  # no daemon pings
@@ -115,6 +147,8 @@ class Ownership:
             return False
         sockets = self._root.sockets
         if self.is_own(client):
+            if proto == TCP and self._is_control_plane(server, port):
+                return False  # a command such as kubectl only observes or controls the cluster
             # No daemon calls a Service of pods, but the host's programs do through ``url()``.
             is_from_host = dialed != server and self._is_in_pod_range(server)
             return is_from_host or sockets.has_owner(
@@ -123,6 +157,10 @@ class Ownership:
         if self.is_own(server):
             return sockets.has_owner(proto, server, client, port, client_port)
         return self._is_in_pod_range(client) or self._is_users_pod(server)
+
+    def _is_control_plane(self, ip: int, port: int) -> bool:
+        is_shared = ip in self._shared_addresses
+        return port in _SERVER_PORTS if is_shared else ip in self._server_addresses
 
     def _is_users_pod(self, ip: int) -> bool:
         """Return whether an address is a pod's; those on other nodes are taken to be the user's."""

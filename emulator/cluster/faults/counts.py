@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -62,11 +63,15 @@ async def fault_counts(
 
 
 async def read_tallies(
-    status: ClusterStatus, connector: Connector, timeout_s: float = READ_TIMEOUT_S
+    status: ClusterStatus,
+    connector: Connector,
+    timeout_s: float = READ_TIMEOUT_S,
+    *,
+    watch: bool = False,
 ) -> Reading:
-    """Ask all working machines for their tallies."""
+    """Ask all working machines for their tallies; ``watch`` is as for ``fault_tallies``."""
     if isinstance(connector, InProcess):
-        return read_in_process(status, connector)
+        return read_in_process(status, connector, watch=watch)
     reports: dict[str, NodeTallies] = {}
     outdated: list[str] = []
 
@@ -75,21 +80,34 @@ async def read_tallies(
         try:
             async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
                 is_connected = True
-                reports[name] = await client.fault_tallies()
+                reports[name] = await client.fault_tallies(watch=watch)
         except (PodwireError, OSError) as error:
             if is_connected and isinstance(error, UsageError):
                 outdated.append(name)
 
+    async def update_probes(name: str, address: str) -> None:
+        with contextlib.suppress(PodwireError, OSError):
+            async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
+                reports[name]["exec_probes"] = (await client.fault_tallies()).get("exec_probes", [])
+
     entries = machines_of(status)
     await asyncio.gather(*(ask(e["name"], e["control"]) for e in entries if _may_respond(e)))
+    if any(tally.get("remote") for report in reports.values() for tally in report["tallies"]):
+        # One node may have counted a probe that began after the probe's own node had responded.
+        await asyncio.gather(
+            *(update_probes(e["name"], e["control"]) for e in entries if e["name"] in reports)
+        )
     names = (each["name"] for each in entries)
     silent = tuple(name for name in names if name not in reports and name not in outdated)
     return Reading(reports, silent, tuple(sorted(outdated)))
 
 
-def read_in_process(status: ClusterStatus, channel: InProcess) -> Reading:
+def read_in_process(status: ClusterStatus, channel: InProcess, *, watch: bool = False) -> Reading:
     """Read the tallies from the memory of simulated machines, without changing a seeded run."""
-    found = {each["name"]: channel.tallies_of(each["control"]) for each in machines_of(status)}
+    found = {
+        each["name"]: channel.tallies_of(each["control"], watch=watch)
+        for each in machines_of(status)
+    }
     reports = {name: report for name, report in found.items() if report is not None}
     return Reading(reports, tuple(name for name in found if name not in reports))
 
@@ -108,6 +126,8 @@ class Ledger:
         self._tallies: dict[LinkFault, dict[tuple[str, float], FaultTally]] = {}
         # The machine of each known address, and the key of its pod or "".
         self.addresses: dict[str, tuple[str, str]] = {}
+        # The connections of each machine's exec probes.
+        self._exec_probes: dict[str, list[str]] = {}
         self.latest = Reading({})
 
     def add(self, reading: Reading) -> None:
@@ -115,6 +135,7 @@ class Ledger:
         self.latest = reading
         for name, report in reading.reports.items():
             self.addresses |= {ip: (name, pod) for ip, pod in report["addresses"].items()}
+            self._exec_probes[name] = report.get("exec_probes", [])
             for tally in report["tallies"]:
                 (fault,) = from_json([tally["fault"]])
                 assert isinstance(fault, LinkFault)
@@ -131,11 +152,13 @@ class Ledger:
         if self.latest.outdated:
             return FaultCount(None, None, self.latest.silent)
         packets = cluster_packets = 0
+        probes = {each for of_machine in self._exec_probes.values() for each in of_machine}
         for name, tally in self.tallies(fault):
             stranded = tally["stranded"].items()
-            packets += tally["packets"]
+            of_probes = sum(n for each, n in tally.get("remote", {}).items() if each in probes)
+            packets += tally["packets"] - of_probes
             packets += sum(count for ip, count in stranded if self._strands(fault, name, ip))
-            cluster_packets += tally["cluster_packets"]
+            cluster_packets += tally["cluster_packets"] + of_probes
         return FaultCount(packets, cluster_packets, self.latest.silent)
 
     def _strands(self, fault: LinkFault, source: str, address: str) -> bool:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 # The paths that a description names.
 MAX_PATHS: Final = 3
 _DNS_PORT: Final = 53
+_NODE_PORTS: Final = range(30000, 32768)
 
 
 class Period(NamedTuple):
@@ -65,6 +66,12 @@ class Path(NamedTuple):
         """Whether the client has dialed another address than the server's, such as a Service's."""
         return self.flow["dialed"] != self.flow["server"]
 
+    @property
+    def is_to_node_port(self) -> bool:
+        """Whether a pod has called a NodePort, which another node may have passed on."""
+        is_to_node = bool(self.server.machine and not self.server.pod)
+        return bool(self.client.pod) and is_to_node and self.flow["dialed_port"] in _NODE_PORTS
+
     def __str__(self) -> str:
         flow, client = self.flow, str(self.client)
         if flow["is_from_host"]:
@@ -78,11 +85,8 @@ class Path(NamedTuple):
 
 def describe_miss(fault: LinkFault, ledger: Ledger, status: ClusterStatus, period: Period) -> str:
     """Return where the traffic went instead of through a fault, and a remedy; "" without a miss."""
-    tallies = [tally for _, tally in ledger.tallies(fault)]
-    if ledger.count(fault).packets != 0 or not all(each["has_all_flows"] for each in tallies):
+    if not _has_matched_nothing(fault, ledger, period):
         return ""
-    if ledger.latest.silent and not period.has_other_faults:
-        return ""  # those machines may have counted packets
     case = _Case(fault, ledger, status, period)
     if not case.paths or case.is_about_the_cluster() or case.may_have_had_an_effect():
         return ""
@@ -94,6 +98,22 @@ def describe_miss(fault: LinkFault, ledger: Ledger, status: ClusterStatus, perio
         lines.append(f"  and {counted(len(texts) - MAX_PATHS, 'more path')}")
     remedy = next(_remedies(fault, paths), "Name the pods or nodes of that path")
     return "\n".join((*lines, remedy))
+
+
+def met_no_traffic(fault: LinkFault, ledger: Ledger, status: ClusterStatus, period: Period) -> bool:
+    """Return whether the user's programs sent nothing during a fault that is about them."""
+    if not _has_matched_nothing(fault, ledger, period):
+        return False
+    case = _Case(fault, ledger, status, period)
+    return not case.paths and not case.is_about_the_cluster()
+
+
+def _has_matched_nothing(fault: LinkFault, ledger: Ledger, period: Period) -> bool:
+    """Return whether the count is certainly 0, and all flows are known."""
+    if ledger.latest.silent and not period.has_other_faults:
+        return False  # those machines may have counted packets
+    has_all_flows = all(tally["has_all_flows"] for _, tally in ledger.tallies(fault))
+    return ledger.count(fault).packets == 0 and has_all_flows
 
 
 class _Case:
@@ -115,7 +135,12 @@ class _Case:
             for name, flow in flows
             if flow["sender"]
         }
-        self.paths = [self._path(name, flow) for name, flow in _without_repeats(flows)]
+        # A probe's flow serves only to remove the replies that the server's node has reported.
+        self.paths = [
+            self._path(name, flow)
+            for name, flow in _without_repeats(flows)
+            if not flow.get("is_probe")
+        ]
 
     def _end(self, address: str) -> End:
         if found := self._senders.get(address) or self._ledger.addresses.get(address):
@@ -203,8 +228,8 @@ def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, S
     ]
 
 
-def _dialed(flow: SentFlow) -> tuple[str, str, int]:
-    return flow["client"], flow["dialed"], flow["dialed_port"]
+def _dialed(flow: SentFlow) -> tuple[str, str, int, bool]:
+    return flow["client"], flow["dialed"], flow["dialed_port"], flow.get("is_probe", False)
 
 
 def _remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:
@@ -226,6 +251,11 @@ def _remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:
             yield (
                 "An address from url() or a NodePort on the host bypasses the client's pod: use "
                 "the Service's name in served code, and session(pod=…) in the test"
+            )
+        elif fault.involves_pods and fault.far and path.is_to_node_port:
+            yield (
+                "A NodePort masquerades its client, so a fault between pods does not recognize "
+                "that traffic: call the Service by its name, or name the nodes"
             )
         elif fault.involves_pods and path.client.pod.partition("/")[2].startswith("call-"):
             yield "call() creates a pod for each call: pass pod= to use that of the fault"

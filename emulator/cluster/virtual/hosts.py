@@ -194,8 +194,8 @@ class NodeHost(Component):
         self._site.control.tally_readers[str(self.config.control_socket)] = self._tallies
         return self.node.run()
 
-    def _tallies(self) -> NodeTallies | None:
-        return self.node.services.faults.tallies() if self.host.is_up else None
+    def _tallies(self, watch: bool) -> NodeTallies | None:
+        return self.node.services.faults.tallies(watch) if self.host.is_up else None
 
     async def kill(self) -> None:
         """Kill the node's programs: its kernel resets their connections."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 
 class SentFlow(TypedDict):
@@ -20,6 +20,8 @@ class SentFlow(TypedDict):
     sender: str
     # Whether the client stands for a program on the host.
     is_from_host: bool
+    # Whether the client is an exec probe, whose replies another node takes for the user's.
+    is_probe: NotRequired[bool]
     # For a fault on pods: whether its sides fit the packets to the server, and those from it.
     forward: bool
     backward: bool
@@ -37,6 +39,8 @@ class FaultTally(TypedDict):
     cluster_packets: int
     # The user's packets that had no route or no neighbor, by destination.
     stranded: dict[str, int]
+    # The part of ``packets`` whose clients are pods on other nodes, by the connection's name.
+    remote: NotRequired[dict[str, int]]
     # Whether a fault on pods has matched the cluster's IP packets, such as a kubelet's probes.
     has_probes: bool
     # What the user's programs have sent while ``packets`` was 0, and whether that is all.
@@ -45,8 +49,12 @@ class FaultTally(TypedDict):
 
 
 class NodeTallies(TypedDict):
-    """The tallies of all link faults; both parts are empty without such a fault."""
+    """The tallies of all link faults; the collections are empty without such a fault."""
 
     tallies: list[FaultTally]
     # The addresses on the node, each with the key of its pod, or "" for the node's own.
     addresses: dict[str, str]
+    # The names of the latest connections that the node's exec probes have opened.
+    exec_probes: NotRequired[list[str]]
+    # When the node last noticed a request of the user's while it was watching for one, or 0.
+    noticed_at: NotRequired[float]

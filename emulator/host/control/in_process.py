@@ -30,12 +30,12 @@ class InProcess:
     def __init__(self) -> None:
         self._servers: dict[str, tuple[Accept, contextvars.Context]] = {}
         # By the address of each node; a function returns None while its node is down.
-        self.tally_readers: dict[str, Callable[[], NodeTallies | None]] = {}
+        self.tally_readers: dict[str, Callable[[bool], NodeTallies | None]] = {}
 
-    def tallies_of(self, address: str) -> NodeTallies | None:
+    def tallies_of(self, address: str, *, watch: bool = False) -> NodeTallies | None:
         """Return a node's response to ``fault_tallies``; a call would reorder the loop's tasks."""
         read = self.tally_readers.get(address)
-        return None if read is None else read()
+        return None if read is None else read(watch)
 
     async def listen(self, address: str, accept: Accept) -> Callable[[], None]:
         """See ``ControlTransport``."""

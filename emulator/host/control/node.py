@@ -479,9 +479,12 @@ class NodeClient(TypedClient):
         """Apply the cluster's stored link faults."""
         await self._call(NodeMethod.READ_CUTS)
 
-    async def fault_tallies(self) -> NodeTallies:
-        """Return the packets that each link fault has matched on this node."""
-        return cast("NodeTallies", await self._call(NodeMethod.FAULT_TALLIES))
+    async def fault_tallies(self, *, watch: bool = False) -> NodeTallies:
+        """Return the packets that each link fault has matched on this node.
+
+        With ``watch``, the user's next request changes ``noticed_at``, even without a fault.
+        """
+        return cast("NodeTallies", await self._call(NodeMethod.FAULT_TALLIES, watch=watch))
 
     async def incident_obstacle(self, incident: str) -> str:
         """Return why an incident has no effect on this node at present, or ""."""

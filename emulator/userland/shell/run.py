@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.owner import CURRENT_OWNER, Owner
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner, is_in_probe
 from podwire.emulator.base.waits import run_until_set
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
@@ -146,4 +146,4 @@ def _owner(ctx: ShellContext, name: str) -> Owner:
     pid = processes.first_pid if ctx.is_first else 0
     if parent is not None and parent.pid_namespace is processes.running:
         pid = parent.pid
-    return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0], parent)
+    return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0], parent, is_in_probe())

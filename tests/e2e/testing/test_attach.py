@@ -492,6 +492,12 @@ async def test_a_runs_faults_count_packets_and_warn_of_a_miss(user: User) -> Non
             async with cluster.impair("client", "web", port=81, loss=100) as missing:
                 await cluster.exec(*ping)
         assert missing.packets == 0
+        with pytest.warns(RuntimeWarning, match="never began"):
+            async with cluster.schedule([{"at": "1h", "cut": ["client", "web"]}]):
+                await cluster.exec("client", "curl", "-m", "5", "http://web")
+        async with cluster.impair("client", "web", delay="1ms") as probed:
+            wait_for("the client's probe", lambda: probed.cluster_packets > 5)
+        assert probed.packets == 0
 
 
 async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:

@@ -143,6 +143,34 @@ async def scheduled(cluster: podwire.Cluster) -> None:
         assert await fetch(cluster)
 
 
+async def scheduled_too_late(cluster: podwire.Cluster) -> None:
+    async with cluster.schedule([{"at": "5s", "for": "2s", "cut": ["shop", "bank"]}]):
+        assert await fetch(cluster)
+        await asyncio.sleep(8)
+
+
+async def scheduled_too_early(cluster: podwire.Cluster) -> None:
+    async with cluster.schedule([{"for": "2s", "cut": ["shop", "bank"]}]):
+        await asyncio.sleep(8)
+        assert await fetch(cluster)
+
+
+async def never_began(cluster: podwire.Cluster) -> None:
+    async with cluster.schedule([{"at": "5s", "cut": ["shop", "bank"]}]):
+        assert await fetch(cluster)
+
+
+async def masqueraded(cluster: podwire.Cluster) -> None:
+    async with cluster.cut("shop", "bank"):
+        assert await fetch(cluster, host=f"{cluster.node('node-1').address}:30080")
+
+
+async def pod_calls_api(cluster: podwire.Cluster) -> None:
+    address = (await cluster.get("service/kubernetes"))["spec"]["clusterIP"]
+    async with cluster.cut("node-1", "node-2"):
+        await cluster.exec("shop", "curl", "-skm", "2", f"https://{address}/version")
+
+
 async def one_of_two(cluster: podwire.Cluster) -> None:
     async with cluster.cut("shop", "near"), cluster.cut("shop", "bank"):
         assert not await fetch(cluster)
@@ -167,6 +195,11 @@ MISPLACED = {
     node_port: ("shop on node-0 → node-2 (TCP port 30080)", "node-2 itself → pod default/bank"),
     idle_node: ("node-2 ↔ all others delays", SHOP_TO_BANK),
     scheduled: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK),
+    scheduled_too_late: ("cut of shop and bank at 5 s met no traffic",),
+    scheduled_too_early: ("cut of shop and bank at 0 s met no traffic",),
+    never_began: ("cut of shop and bank at 5 s never began",),
+    masqueraded: ("A NodePort masquerades its client",),
+    pod_calls_api: ("pod default/shop on node-0 → controlplane",),
     one_of_two: ("'default/shop ↔ default/near is cut'", SHOP_TO_BANK),
     failing_block: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK),
 }
@@ -211,6 +244,60 @@ def test_faults_with_an_effect_or_without_traffic_are_silent(tmp_path: Path) -> 
             async with block:
                 await asyncio.sleep(1)
                 assert await fetch(cluster)
+
+    assert warnings_of(test) == []
+
+
+def test_the_warning_names_the_line_of_the_block() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        for block in (other_nodes, never_began):
+            with pytest.warns(RuntimeWarning) as shown:
+                await block(cluster)
+            line = block.__code__.co_firstlineno + 1
+            assert [(each.filename, each.lineno) for each in shown] == [(__file__, line)]
+
+    assert warnings_of(test) == []
+
+
+@pytest.mark.parametrize(
+    "command", ["curl -sI http://bank", "curl -sI http://bank & wait", "ping -c 1 {address}"]
+)
+def test_exec_probes_are_not_the_tests_traffic(command: str) -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        address = (await cluster.get("pod/bank"))["status"]["podIP"]
+        probed = pod("probed", "node-0")
+        probed["spec"]["containers"][0]["readinessProbe"] = {
+            "exec": {"command": ["sh", "-c", command.format(address=address)]},
+            "periodSeconds": 1,
+        }
+        await cluster.apply([probed])
+        await cluster.wait("pod/probed")
+        async with cluster.cut("node-0", "node-2"):
+            await asyncio.sleep(10)
+        async with cluster.schedule([{"at": at, "cut": ["node-2"]} for at in ("2s", "1m")]):
+            await asyncio.sleep(10)
+        async with cluster.impair("node-0", "node-1", delay="1ms") as delay:
+            await asyncio.sleep(10)
+        assert delay.packets == 0
+        async with cluster.cut("probed", "bank") as fault:
+            await asyncio.sleep(10)
+            assert fault.packets == 0 < fault.cluster_packets
+            assert not await fetch(cluster, "probed")
+            assert fault.packets > 0
+
+    assert warnings_of(test) == []
+
+
+def test_a_nodes_kubectl_and_a_timely_schedule_are_silent() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        async with cluster.cut("node-0", "node-1"):
+            assert (await cluster.exec("node-0", "kubectl", "get", "nodes")).exit_code == 0
+        async with cluster.schedule([{"at": "5s", "for": "5s", "cut": ["shop", "bank"]}]):
+            assert await fetch(cluster)
+            await asyncio.sleep(6)
+            assert not await fetch(cluster)
+        async with cluster.schedule([{"at": "5s", "cut": ["shop", "bank"]}]):
+            await asyncio.sleep(1)
 
     assert warnings_of(test) == []
 

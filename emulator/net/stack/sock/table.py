@@ -10,7 +10,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base import linux
-from podwire.emulator.base.owner import CURRENT_OWNER
+from podwire.emulator.base.owner import CURRENT_OWNER, is_in_probe
 from podwire.emulator.net.addr import IP_MAX, V6, any_address, ip_version, mapped, needs_scope
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import family_of
@@ -471,6 +471,18 @@ class SocketTable(PassiveOpen, LocalDelivery):
         key = (src, sport, dst, dport)
         sockets = (self._connections.get(key), self._listener_of(key)) if proto == tcp.PROTO else ()
         return any(each is not None and each.owner is not None for each in sockets)
+
+    def is_of_probe(self, proto: int, src: int, dst: int, sport: int, dport: int) -> bool | None:
+        """Return whether a client's socket is an exec probe's, or None if there is no socket."""
+        sock: UdpSocket | TcpConnection | None = None
+        if proto == UDP:
+            sock = self._udp.find(Endpoint(src, sport), Endpoint(dst, dport))
+        elif proto == tcp.PROTO:
+            sock = self._connections.get((src, sport, dst, dport))
+        if sock is None:
+            return None
+        # A connection gets its owner after it has sent its first SYN.
+        return is_in_probe() if sock.owner is None else sock.owner.is_probe
 
     def counters(self) -> dict[str, int]:
         """Return ``mib`` and the counters of every segment and datagram."""

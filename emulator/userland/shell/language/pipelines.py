@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base import linux, task_order
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.owner import CURRENT_OWNER, Owner
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner, is_in_probe
 from podwire.emulator.userland.shell.context import Pipe
 from podwire.emulator.userland.shell.language.redirection import reader_of
 from podwire.emulator.userland.shell.language.state import Job
@@ -91,7 +91,7 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
             return EXIT_SIGPIPE
 
     pid = processes.next_pid()
-    owner = Owner(inner.ctx.shell, pid, processes.running)
+    owner = Owner(inner.ctx.shell, pid, processes.running, is_probe=is_in_probe())
     task = asyncio.create_task(run(), name=f"shell.job.{pid}")
     process = Process(pid, task, inner.receive_signal, tree.background)
     process.output = shell.ctx.stdout if _writes(tree) else None
