@@ -56,6 +56,16 @@ class ThreadedLoop(SimLoop):
     descriptors: Descriptors
     _chosen_executor: ThreadPoolExecutor | None = None
 
+    @property
+    def portable_order(self) -> bool:
+        """This field of ``behavior``, under the name that tests of 0.6.0 read."""
+        return self.behavior.portable_order
+
+    @property
+    def linux_sockets(self) -> bool:
+        """This field of ``behavior``, under the name that tests of 0.6.0 read."""
+        return self.behavior.linux_sockets
+
     def uses_portable_order(self) -> bool:
         """Served code must behave as it does in production, with its version of Python."""
         return self.behavior.portable_order and instance_on(self) is None

@@ -130,8 +130,8 @@ EDITED = """
     import pytest
 
     async def scenario(cluster, block):
-        assert not asyncio.get_running_loop().behavior.portable_order  # the files are older
-        assert not asyncio.get_running_loop().behavior.linux_sockets
+        assert not asyncio.get_running_loop().portable_order  # the files are older
+        assert not asyncio.get_running_loop().linux_sockets
         assert not asyncio.get_running_loop().behavior.exact_faults
         assert not cluster._chaos.behavior.exact_faults
         writes = []
