@@ -148,6 +148,12 @@ class RealTime(Machines):
         return injector_of(await self.status())
 
 
+def _status_in(output: str) -> ClusterStatus:
+    """Return the status that ends the output of a warm start.  It repeats the warnings above it."""
+    status: ClusterStatus = json.loads(output.rstrip().rpartition("\n")[2])
+    return status
+
+
 class Processes(RealTime):
     """The processes of ``podwire up``."""
 
@@ -194,7 +200,7 @@ class Processes(RealTime):
 
     async def _start(self, words: tuple[str, ...]) -> None:
         if (starting := begin_podwire(*words)) is not None:
-            self._initial = json.loads(await complete_later(starting))
+            self._initial = _status_in(await complete_later(starting))
             self._supervisor, self._is_started = starting, True
             return
         await run_podwire(*words)
@@ -223,7 +229,7 @@ class Processes(RealTime):
             remove_leftovers()
             starting = begin_podwire(*words)
         if starting is not None:
-            self._initial = json.loads(complete(starting))
+            self._initial = _status_in(complete(starting))
             self._is_started = True
             if outlive:
                 starting.leave()

@@ -28,9 +28,11 @@ def test_a_cluster_in_virtual_time_warns(links: Path) -> None:
 
 
 async def test_a_cluster_of_processes_warns(links: Path) -> None:
-    with pytest.warns(RuntimeWarning, match=WARNING):
-        async with Cluster(topology_file=links, dns=False):
-            pass
+    # From the second cluster of a process on, the start takes another path.
+    for _ in range(2):
+        with pytest.warns(RuntimeWarning, match=WARNING):
+            async with Cluster(topology_file=links, dns=False):
+                pass
 
 
 def test_a_comparison_warns_once(links: Path, capfd: pytest.CaptureFixture[str]) -> None:
