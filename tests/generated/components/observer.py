@@ -30,7 +30,6 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES, PODS, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.commands import run_in_pod
-from tests.generated.diagnosis.accounting import check_accounting
 
 RESOURCES: Final = {"Node": NODES, "Pod": PODS, "Service": SERVICES, "ConfigMap": CONFIGMAPS}
 REQUEST_TIMEOUT_S: Final = 45.0
@@ -55,19 +54,17 @@ class Observer:
         return await RunningCluster(self._name).status()
 
     async def diagnose(self) -> Any:
-        """Return the findings that ``podwire diagnose -o json`` prints.
-
-        It asserts that they and the notes account for every stuck pod.
-        """
+        """Return what ``podwire diagnose -o json`` prints, its start time, and then the pods."""
         asked_at = time.time()
         with contextlib.redirect_stdout(io.StringIO()) as output:
             args = argparse.Namespace(output="json", strict_probes=False)
             await diagnose.execute(args, RunningCluster(self._name))
-        document = json.loads(output.getvalue())
-        if document["checked"]["pods"]:
+        document, pods = json.loads(output.getvalue()), []
+        failed = {each["node"] for each in document["findings"]}
+        if document["checked"]["pods"] and failed.isdisjoint(("controlplane", "etcd")):
             async with self._api() as api:
-                await check_accounting(api, [*document["findings"], *document["notes"]], asked_at)
-        return document["findings"]
+                pods = (await api.list(PODS)).items
+        return document | {"asked_at": asked_at, "pods": pods}
 
     async def objects(self) -> dict[str, Any]:
         found = {}

@@ -15,6 +15,7 @@ from tests.generated.components import checks, workload
 from tests.generated.components.driver import SequenceError
 from tests.generated.components.observer_client import ObserverClient, UnavailableError
 from tests.generated.components.sequences import FAULTS, Action, Model, Step
+from tests.generated.diagnosis.accounting import unaccounted
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -82,10 +83,17 @@ class Runner:
     def _note(self, text: str) -> None:
         self._result.journal.append(f"{time.strftime('%H:%M:%S')} {text}")
 
+    def _findings(self) -> list[dict[str, Any]]:
+        """Return the findings of ``diagnose``; fail if a stuck pod has neither one nor a note."""
+        seen = self._observer.call("diagnose")
+        missing = unaccounted(seen["pods"], [*seen["findings"], *seen["notes"]], seen["asked_at"])
+        _fail_on(f"diagnose does not account for the stuck pod {name}" for name in missing)
+        return seen["findings"]
+
     def _note_diagnosis(self) -> None:
         if self._model.states:
             with contextlib.suppress(UnavailableError):
-                for line in checks.describe_findings(self._observer.call("diagnose")):
+                for line in checks.describe_findings(self._findings()):
                     self._note(f"  {line}")
 
     # Steps
@@ -172,7 +180,7 @@ class Runner:
         findings = []
 
         def missing_commands() -> Iterator[str]:
-            for finding in self._observer.call("diagnose"):
+            for finding in self._findings():
                 if checks.is_for_user(self._model.states, self._removed, finding):
                     findings.append(finding)
             if not findings:
@@ -223,7 +231,7 @@ class Runner:
         problems = (
             list(checks.wrong_identities(self._identities, identities))
             or list(self._failed_probes(objects))
-            or list(checks.describe_findings(self._observer.call("diagnose")))
+            or list(checks.describe_findings(self._findings()))
         )
         if not problems:
             self._identities = identities
