@@ -227,6 +227,7 @@ def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None
 
 def test_ctrl_c_keeps_a_resumed_cluster_under_another_name(stored: Stored) -> None:
     podwire, old = stored.podwire, Podwire(stored.podwire.home, f"{stored.podwire.name}-old")
+    old.podwire("down")  # an earlier test has renamed that directory, but not its lock file
     podwire.kubectl("apply", "-f", "-", stdin=json.dumps(VOLUME_USER))
     podwire.kubectl("wait", "--for=condition=Ready", "pod/writer", "--timeout=60s")
     podwire.kubectl("exec", "writer", "--", "sh", "-c", "echo kept > /data/file")
