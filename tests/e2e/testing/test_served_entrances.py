@@ -35,6 +35,8 @@ pytestmark = [
     pytest.mark.filterwarnings(
         "ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning"
     ),
+    # If its pod stops while kr8s opens the token in a thread, no task is left to close the file.
+    pytest.mark.filterwarnings("ignore:unclosed file .*/proc/self/fd/:ResourceWarning"),
 ]
 
 
@@ -202,8 +204,9 @@ def test_each_kr8s_client_belongs_to_one_instance(run: Run) -> None:
     results: dict[str | None, str] = {}
 
     async def operator() -> None:
-        clients.append(api := await kr8s.asyncio.api())
+        api = await kr8s.asyncio.api()
         assert await kr8s.asyncio.api() is api
+        clients.append(api)  # only now, so that the block does not end while kr8s reads its token
         while True:
             try:
                 await asyncio.wait_for(api.version(), 1)
@@ -288,6 +291,7 @@ async def test_a_hang_that_stops_the_thread_of_kr8s_warns(
             async with running.hang("busy"):
                 await running.until(lambda: "is frozen" in caplog.text, timeout=60)
     assert any("is frozen in a call of kr8s" in text and "run()" in text for text in texts)
+    gc.collect()  # while this file's filters apply to what the interrupted call has left
 
 
 LATE_IMPORT = """
