@@ -8,6 +8,7 @@ import gc
 import socket
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
 import warnings
@@ -277,21 +278,29 @@ async def test_replicas_get_separate_synchronous_kr8s_clients(running: Cluster) 
 async def test_a_hang_that_stops_the_thread_of_kr8s_warns(
     running: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    import kr8s
+    from kr8s._async_utils import Portal
 
-    versions: list[object] = []
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    # A real request mostly awaits its response, and a hang then leaves the thread free.
+    async def busy_call() -> None:
+        has_begun.set()
+        while not may_end.is_set():
+            time.sleep(0.01)  # noqa: ASYNC251
 
     def operator() -> None:
-        while True:
-            versions.append(kr8s.version())
+        Portal().call(busy_call)
+        time.sleep(3600)
 
     with shown_warnings() as texts:
         async with running.serve(operator, name="busy"):
-            await running.until(lambda: versions, timeout=60)
-            async with running.hang("busy"):
-                await running.until(lambda: "is frozen" in caplog.text, timeout=60)
+            try:
+                await running.until(has_begun.is_set, timeout=60)
+                async with running.hang("busy"):
+                    await running.until(lambda: "is frozen" in caplog.text, timeout=60)
+            finally:
+                may_end.set()
     assert any("is frozen in a call of kr8s" in text and "run()" in text for text in texts)
-    gc.collect()  # while this file's filters apply to what the interrupted call has left
 
 
 LATE_IMPORT = """
