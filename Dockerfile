@@ -22,7 +22,7 @@ ARG PIP_EXTRA_INDEX_URL
 ARG PIP_TRUSTED_HOST
 # Install dependencies first: they change less often than the code.  The build tools get a separate
 # environment, which stays in this stage.  Both packet paths share this layer, so it has no mypyc.
-COPY requirements.lock requirements-build.lock *.crt ./
+COPY locks/requirements.lock locks/requirements-build.lock *.crt ./
 RUN if ls ./*.crt >/dev/null 2>&1; then \
       cat "${PIP_CERT:-/etc/ssl/certs/ca-certificates.crt}" ./*.crt >authorities.pem 2>/dev/null; \
       export PIP_CERT=$PWD/authorities.pem; \
@@ -103,7 +103,7 @@ ARG PIP_EXTRA_INDEX_URL
 ARG PIP_TRUSTED_HOST
 # What a test suite needs besides pytest and pytest-asyncio: pip's requirements, separated by spaces.
 ARG PACKAGES
-COPY requirements-tests.lock ./
+COPY locks/requirements-tests.lock ./
 RUN set -ef; \
     [ ! -e authorities.pem ] || export PIP_CERT=$PWD/authorities.pem; \
     venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements-tests.lock; \

@@ -2,7 +2,7 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN := $(VENV)/bin
-DEV_LOCK = requirements-dev.lock
+DEV_LOCK = locks/requirements-dev.lock
 # Most modules of the packages are never imported; the others are compiled when they are.
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
 # uv takes a tenth of pip's time.  It uses pip's index; pip takes over where that is not enough.
@@ -43,9 +43,9 @@ $(VENV)/.created: $(DEV_LOCK)
 # Podwire and what it needs to run, without the development tools.  The build backend is installed
 # in a temporary environment.
 $(VENV)/.runtime: export UV_BUILD_CONSTRAINT = $(DEV_LOCK)
-$(VENV)/.runtime: $(VENV)/.created requirements.lock pyproject.toml
+$(VENV)/.runtime: $(VENV)/.created locks/requirements.lock pyproject.toml
 	@echo "Installing Podwire and its dependencies in $(VENV)"
-	@$(call install,--require-hashes -r requirements.lock)
+	@$(call install,--require-hashes -r locks/requirements.lock)
 	@$(call install,--no-deps -e .)
 	@$(COMPILE_IMPORTS)
 	@touch $@
@@ -66,10 +66,10 @@ demo: $(VENV)/.runtime ## Follow a request through flannel, Calico and gossip
 STEPS = $(MAKE) --no-print-directory --keep-going
 CONCURRENT_STEPS = $(STEPS) --jobs --output-sync=target
 # A target that is SUMMARIZED ends with a table of its TIMED commands, and the count of all their tests.
-SUMMARIZED = $(BIN)/python -m tests.suite.steps summarize
-TIMED = $(BIN)/python -m tests.suite.steps run $@
+SUMMARIZED = $(BIN)/python -m tools.suite.steps summarize
+TIMED = $(BIN)/python -m tools.suite.steps run $@
 # SHARD=k/n selects a share of the test files, and with $(call in_shard,STEPS) of the other steps.
-SHARDS = $(BIN)/python -m tests.suite.shards "$(SHARD)"
+SHARDS = $(BIN)/python -m tools.suite.shards "$(SHARD)"
 in_shard = setup $(if $(SHARD),$$($(SHARDS) $(1)),$(1))
 HYPOTHESIS_PROFILE ?= brief
 PYTEST = $(TIMED) $(BIN)/python -m pytest --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE) \
@@ -201,7 +201,7 @@ affected: BASE ?= HEAD
 affected: JOBS ?= 1
 affected: HYPOTHESIS_PROFILE = whole
 affected: setup ## Run the tests of what changed since a commit [BASE=HEAD] [JOBS=1]
-	@files=$$($(BIN)/python -m tests.suite.affected "$(BASE)") && \
+	@files=$$($(BIN)/python -m tools.suite.affected "$(BASE)") && \
 	  { [ -z "$$files" ] || $(PYTEST) $(call workers,$(JOBS)) $$files; }
 
 test-released: setup ## Run the releases' own examples and API tests against this tree
@@ -217,7 +217,7 @@ coverage: setup ## Measure the branch coverage of the pure cores, into htmlcov/
 
 mutants: JOBS ?= $(CPUS)
 mutants: setup ## List one-line bugs that the gate misses [BASE=COMMIT] [PACKAGE=PATH]
-	$(BIN)/python -m tests.mutants $(PACKAGE) --jobs $(JOBS) $(if $(BASE),--since $(BASE)) \
+	$(BIN)/python -m tools.mutants $(PACKAGE) --jobs $(JOBS) $(if $(BASE),--since $(BASE)) \
 	  $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(SEED),--seed $(SEED)) $(if $(FOLDS),--folds $(FOLDS)) \
 	  $(if $(SUMMARY),--summary) $(if $(TESTS),--tests $(TESTS))
 
@@ -226,7 +226,7 @@ lint: setup wording source-rules ## Check the style, the wording and the rules f
 	$(TIMED)-format $(BIN)/ruff format --check .
 
 source-rules: setup
-	$(TIMED) $(BIN)/python -m tests.source_rules.check
+	$(TIMED) $(BIN)/python -m tools.source_rules.check
 
 wording: setup ## Report non-standard terms, and an overlong README or manual
 	$(TIMED) $(BIN)/python -m docs.tools.wording
@@ -254,16 +254,16 @@ generate: setup ## Regenerate the reference pages, the schema and the type stub
 # The manual's pictures of the map, from real clusters; it needs Chromium.  GALLERY=DIR writes each
 # pod network with 3, 30 and 300 nodes to DIR instead, and NODES="3 30" selects the sizes.
 screenshots: setup ## Regenerate the pictures of the map [GALLERY=DIR]
-	$(BIN)/python -m tests.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \
+	$(BIN)/python -m tools.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \
 	  $(if $(NODES),--nodes $(NODES))
 
 # The README's picture of terminals, from the panes of a real demo; it needs tmux.
 terminal-picture: setup ## Regenerate the README's picture of terminals
-	$(BIN)/python -m tests.screenshots.terminals
+	$(BIN)/python -m tools.screenshots.terminals
 
 # The README's animation, from a run of the gossip demo; it needs Chromium.
 animation: setup ## Regenerate the README's animation
-	$(BIN)/python -m tests.screenshots.animation
+	$(BIN)/python -m tools.screenshots.animation
 
 types: python-types dashboard-types ## Check the types of the Python code and the dashboard
 
@@ -271,12 +271,12 @@ python-types: setup
 	$(TIMED) $(BIN)/mypy
 
 dashboard-types: setup
-	$(TIMED) tests/dashboard-types/run
+	$(TIMED) tools/dashboard-types/run
 
 # With a shared cache, the second run would take the first one's file times for its own.
 contracts: setup ## Check the import contracts
 	$(TIMED) $(BIN)/lint-imports
-	$(TIMED)-cycles $(BIN)/lint-imports --config tests/import-cycles.toml \
+	$(TIMED)-cycles $(BIN)/lint-imports --config tools/import-cycles.toml \
 	  --cache-dir .import_linter_cache/cycles
 
 # During development: the tests that run in one process, with fewer examples of each property.

@@ -23,7 +23,7 @@ jobs:
           python-version: "3.11"
       - name: Build
         run: |
-          python -m pip install --require-hashes -r requirements-build.lock
+          python -m pip install --require-hashes -r locks/requirements-build.lock
           python -m hatchling build
       - name: Check that the tag names this version
         if: github.event_name == 'release'

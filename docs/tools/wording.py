@@ -70,7 +70,7 @@ UPGRADING_ARCHIVE: Final = "docs/upgrading-archive.md"
 MEASUREMENTS: Final = ("docs/benchmarks.md", "docs/evaluation.md")
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
-TESTS: Final = "tests/"
+TESTS: Final = ("tests/", "tools/")
 # Programs that were written for earlier releases must not change.
 FROZEN_TESTS: Final = "tests/released/interface-"
 # It needs the non-standard words as its input.
@@ -273,7 +273,8 @@ def user_facing_files(root: Path) -> Iterator[str]:
 
 def files_with_tests(root: Path) -> list[str]:
     """Return the paths, relative to ``root``, of the files whose test names are checked."""
-    paths = (each.relative_to(root).as_posix() for each in (root / TESTS).rglob("*.py"))
+    files = (each for top in TESTS for each in (root / top).rglob("*.py"))
+    paths = (each.relative_to(root).as_posix() for each in files)
     return sorted(path for path in paths if not path.startswith(FROZEN_TESTS))
 
 

@@ -2,7 +2,7 @@
 
 ``cluster`` assembles the class from the ``cluster_*`` modules, which operate one of the
 ``backends``.  ``serving`` and ``simulation`` run a user's code in pods and in virtual time.
-tests/import-cycles.toml lists the layers.
+tools/import-cycles.toml lists the layers.
 
 - ``plugin`` runs a test under pytest, and ``search`` runs it many times with random faults.
 - ``instances`` tracks each run of a served program, and ``patches`` lists all that is replaced in

@@ -76,7 +76,7 @@ def _shell(peers: Path, root: Path) -> Path:
 
 def _python_layer(peers: Path, work: Path) -> Path:
     """Python and the locked dependencies; cached until the lock file changes."""
-    lock = ROOT / "requirements.lock"
+    lock = ROOT / "locks/requirements.lock"
     cached = peers / f"image-layer-{_digest(lock)[:12]}.tar"
     if not cached.exists():
         _install(peers, work / "packages", "--require-hashes", "-r", str(lock))

@@ -22,10 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 # The build context and the files that compose.yaml and the README use.
-DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "examples")
+DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "examples", "locks")
 FILES: Final = (
     *("compose.yaml", "Dockerfile", ".dockerignore"),
-    *("requirements.lock", "requirements-build.lock", "requirements-tests.lock"),
     *("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"),
 )
 # The additional CAs that a Debian host trusts.

@@ -14,7 +14,6 @@ import pytest
 from tests.compose.project import (
     BUILD_TIMEOUT_S,
     DIRECTORIES,
-    FILES,
     Project,
     copy_authorities,
     copy_tree,
@@ -35,7 +34,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
 
 def check_out(version: str, clone: Path) -> None:
     try:
-        extract(RELEASES[version], clone, *DIRECTORIES, *FILES)
+        extract(RELEASES[version], clone)
     except LookupError as error:
         pytest.skip(str(error))
     copy_authorities(clone)
@@ -44,7 +43,8 @@ def check_out(version: str, clone: Path) -> None:
 def pull(clone: Path) -> None:
     """Replace a release's files with those of the working tree."""
     for name in DIRECTORIES:
-        shutil.rmtree(clone / name)
+        if (clone / name).exists():
+            shutil.rmtree(clone / name)
     copy_tree(clone)
 
 

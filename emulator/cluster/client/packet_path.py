@@ -87,7 +87,8 @@ def _commands(root: Path) -> _Commands:
         if Path(sys.prefix).resolve() == (root / ".venv").resolve():
             return _Commands(f"make -C {folder} compiled", f"make -C {folder} pure")
         return _Commands(
-            f"{install} -r {folder}/requirements-build.lock && {python} {folder}/hatch_build.py",
+            f"{install} -r {folder}/locks/requirements-build.lock "
+            f"&& {python} {folder}/hatch_build.py",
             f"find {folder}/emulator -name '*.so' -delete",
         )
     # Both installers would otherwise keep the installed version, or reuse the wheel they built.

@@ -9,10 +9,10 @@ import pytest
 
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.scene.shapes import text
-from tests.screenshots.sheets import show
 from tests.support.browser import CHROMIUM, browser
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import scenarios
+from tools.screenshots.sheets import show
 
 if TYPE_CHECKING:
     from pathlib import Path

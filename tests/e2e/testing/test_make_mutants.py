@@ -62,7 +62,7 @@ def run_mutants(directory: Path, tests: str) -> subprocess.CompletedProcess[str]
         (directory / name).write_text(text)
     (directory / "podwire/agents").symlink_to("../agents")
     return subprocess.run(
-        [sys.executable, "-m", "tests.mutants", "agents/sample", "--jobs", "2"],
+        [sys.executable, "-m", "tools.mutants", "agents/sample", "--jobs", "2"],
         cwd=directory,
         env=os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,

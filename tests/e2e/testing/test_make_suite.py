@@ -52,7 +52,7 @@ OF_OUTER_MAKE: Final = ("MAKE", "SHARD", "PYTEST_ARGS")
 CONFTEST = "def pytest_addoption(parser): parser.addoption('--hypothesis-profile')\n"
 PYTEST_INI = """[pytest]
 markers = serial
-addopts = -p xdist.plugin -p tests.support.skips -p tests.suite.counts -p tests.suite.shards
+addopts = -p xdist.plugin -p tests.support.skips -p tools.suite.counts -p tools.suite.shards
 """
 
 
@@ -67,7 +67,8 @@ def make(
     (directory / "conftest.py").write_text(CONFTEST)
     (directory / "Makefile").symlink_to(ROOT / "Makefile")
     # `make setup` has nothing to do.
-    for name in ("requirements-dev.lock", "pyproject.toml", ".created", ".installed"):
+    (directory / "locks").mkdir()
+    for name in ("locks/requirements-dev.lock", "pyproject.toml", ".created", ".installed"):
         (directory / name).touch()
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
     settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]

@@ -113,5 +113,5 @@ def test_a_unit_test_that_runs_a_process_fails(tmp_path: Path) -> None:
     (tmp_path / "tests/unit").mkdir(parents=True)
     source = "import os\ndef test_child(): os.system('true')\ndef test_next(): pass"
     (tmp_path / "tests/unit/test_b.py").write_text(source)
-    out = run_pytest(tmp_path, "", "tests.suite.one_process")
+    out = run_pytest(tmp_path, "", "tools.suite.one_process")
     assert re.findall(r"ERROR \S+::(\w+)", out) == ["test_child"], out

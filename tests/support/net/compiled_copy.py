@@ -21,7 +21,7 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-PARTS: Final = ("podwire", "emulator", "agents", "etcd", "tests", "examples", "docs")
+PARTS: Final = ("podwire", "emulator", "agents", "etcd", "tests", "tools", "examples", "docs")
 FILES: Final = ("pyproject.toml", "hatch_build.py", "README.md")
 # Builds that the cache keeps, of about 15 MB each.
 MAX_CACHED: Final = 8
@@ -57,7 +57,7 @@ def adopt(emulator: Path, python_version: str, optimization: int) -> None:
     They are ignored unless this environment would build the same from the working tree.
     """
     record = emulator / hatch_build.RECORD.relative_to(hatch_build.EMULATOR)
-    pins = (ROOT / "requirements-build.lock").read_text().split()
+    pins = (ROOT / "locks/requirements-build.lock").read_text().split()
     if (
         python_version == sys.version
         and record.read_text() == hatch_build.record()

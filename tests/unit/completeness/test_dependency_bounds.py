@@ -8,9 +8,9 @@ import pytest
 from packaging.requirements import Requirement
 
 from podwire.emulator.testing.patches.table import TABLE
-from tests.source_rules.patches import BOUNDED, private_imports_of_libraries
-from tests.source_rules.source_file import SourceFile
 from tests.support.paths import ROOT
+from tools.source_rules.patches import BOUNDED, private_imports_of_libraries
+from tools.source_rules.source_file import SourceFile
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 ALLOWED = {each.name: each.specifier for each in map(Requirement, PROJECT["dependencies"])}

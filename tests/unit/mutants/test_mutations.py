@@ -7,8 +7,8 @@ from types import FunctionType
 
 import pytest
 
-from tests.mutants import scope
-from tests.mutants.mutations import FOLDS, compile_mutant, find_mutants
+from tools.mutants import scope
+from tools.mutants.mutations import FOLDS, compile_mutant, find_mutants
 
 
 def changes(body: str) -> list[str]:
@@ -84,7 +84,7 @@ def test_a_package_is_python_source_with_a_relative_or_an_absolute_path(
     file = "emulator/reach/core/ranges.py"
     mutants = scope.package_mutants(str(request.config.rootpath / file))
     assert {mutant.path for mutant in mutants} == {file}
-    for package in ("README.md", "tests/mutants", "emulator/missing"):
+    for package in ("README.md", "tools/mutants", "emulator/missing"):
         with pytest.raises(scope.ScopeError, match="has no Python source"):
             scope.package_mutants(package)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.suite.affected import affected_tests
+from tools.suite.affected import affected_tests
 
 PROJECT = {
     "pyproject.toml": "addopts = --ignore=tests/compose",

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.source_rules.check import main, violations
-from tests.source_rules.source_file import SourceFile
+from tools.source_rules.check import main, violations
+from tools.source_rules.source_file import SourceFile
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -1,5 +1,5 @@
 """Interpreter tricks stay in base/cpython, and one switch turns them off.  All other patches are in
-the table of testing/patches; tests/source_rules checks the rest of the source.  Import contracts
+the table of testing/patches; tools/source_rules checks the rest of the source.  Import contracts
 in pyproject.toml cover ctypes and redirects.py."""
 
 from __future__ import annotations

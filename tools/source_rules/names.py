@@ -11,7 +11,7 @@ from podwire.emulator.base import eras
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.source_rules.source_file import SourceFile
+    from tools.source_rules.source_file import SourceFile
 
 ERA_TABLE: Final = "emulator/base/eras.py"
 # These read the cluster file, or the flags --era and --style.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.source_rules.source_file import SourceFile
+    from tools.source_rules.source_file import SourceFile
 
 HELPER: Final = "emulator/base/shown_warnings.py"
 # Functions and decorators that issue a warning, in ``warnings`` and ``typing_extensions``.

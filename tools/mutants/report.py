@@ -6,12 +6,12 @@ import textwrap
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from tests.mutants.session import Outcome
+from tools.mutants.session import Outcome
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from tests.mutants.mutations import Mutant
+    from tools.mutants.mutations import Mutant
 
 EXCERPT_WIDTH = 110
 

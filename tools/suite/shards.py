@@ -3,7 +3,7 @@
 A file's shard depends only on its path, so its tests still share their cluster, and a new file
 moves no other.  Steps that cannot be divided are assigned by their names::
 
-    python -m tests.suite.shards k/n NAME...   # prints the names that belong to that shard
+    python -m tools.suite.shards k/n NAME...   # prints the names that belong to that shard
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def _is_elsewhere(path: Path, config: pytest.Config) -> bool:
 
 
 if __name__ == "__main__":
-    command_line = argparse.ArgumentParser(prog="python -m tests.suite.shards")
+    command_line = argparse.ArgumentParser(prog="python -m tools.suite.shards")
     command_line.add_argument("shard", type=parse_shard, metavar="SHARD")
     command_line.add_argument("names", nargs="*", metavar="NAME")
     options = command_line.parse_args()

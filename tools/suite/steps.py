@@ -1,7 +1,7 @@
 """Times the steps of a make target, and prints one summary of all of them.
 
-    python -m tests.suite.steps summarize COMMAND...   # runs make, and then prints the summary
-    python -m tests.suite.steps run NAME COMMAND...    # one step of that make
+    python -m tools.suite.steps summarize COMMAND...   # runs make, and then prints the summary
+    python -m tools.suite.steps run NAME COMMAND...    # one step of that make
 
 A step's CPU time includes the processes that it waited for, but not clusters in the background.
 """
@@ -19,7 +19,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.suite import counts
+from tools.suite import counts
 
 # Names the file to which each step appends its result.
 VARIABLE: Final = "PODWIRE_TEST_STEPS"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.source_rules.source_file import SourceFile
+    from tools.source_rules.source_file import SourceFile
 
 FENCED: Final = ("emulator/base/cpython/", "emulator/host/")
 AIOHTTP_ADAPTER: Final = ("emulator/net/aio/stack_http.py", "emulator/net/aio/stack_connector.py")

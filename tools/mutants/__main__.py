@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.mutants import report, scope
-from tests.mutants.mutations import FOLDS, Mutant
-from tests.mutants.session import MutationSession
+from tools.mutants import report, scope
+from tools.mutants.mutations import FOLDS, Mutant
+from tools.mutants.session import MutationSession
 
 
 def _folds(text: str) -> set[int]:
@@ -31,7 +31,7 @@ def _count(text: str) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.mutants", description=__doc__)
     parser.add_argument(
         "packages",
         nargs="*",

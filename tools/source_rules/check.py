@@ -1,4 +1,4 @@
-"""Applies all rules to all source files: ``python -m tests.source_rules.check``."""
+"""Applies all rules to all source files: ``python -m tools.source_rules.check``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import gc
 import sys
 from typing import TYPE_CHECKING, Final
 
-from tests.source_rules import (
+from tests.support.paths import ROOT
+from tools.source_rules import (
     host_numbers,
     interpreters,
     names,
@@ -15,8 +16,7 @@ from tests.source_rules import (
     suggestions,
     warning_calls,
 )
-from tests.source_rules.source_file import SourceFile
-from tests.support.paths import ROOT
+from tools.source_rules.source_file import SourceFile
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

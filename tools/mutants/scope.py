@@ -9,8 +9,8 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.mutants.mutations import Mutant, find_mutants
-from tests.suite.related import SOURCE, ScopeError, git, tests_of_packages
+from tools.mutants.mutations import Mutant, find_mutants
+from tools.suite.related import SOURCE, ScopeError, git, tests_of_packages
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

@@ -11,7 +11,7 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.source_rules.source_file import SourceFile
+    from tools.source_rules.source_file import SourceFile
 
 # These pass an exception's number on unchanged, or read those of real programs.
 READERS: Final = {

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 import coverage
 import pytest
 
-from tests.mutants.mutations import Mutant, compile_mutant
+from tools.mutants.mutations import Mutant, compile_mutant
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -12,7 +12,7 @@ from podwire.emulator.cli.virtual_shell.commands import AVAILABLE
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.source_rules.source_file import SourceFile
+    from tools.source_rules.source_file import SourceFile
 
 # Their suggestions are used only inside ``advise``, or in clusters that the page cannot start.
 NEVER_IN_THE_PAGE: Final = {

@@ -10,12 +10,12 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tests.screenshots import racks, sheets
 from tests.support.browser import CHROMIUM, browser
 from tests.support.harness import Podwire
 from tests.support.map_scenarios import CLUSTERS, NETWORKS, scenarios
 from tests.support.paths import ROOT
 from tests.support.ui import running_ui
+from tools.screenshots import racks, sheets
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -99,7 +99,7 @@ async def write(gallery: Path | None, networks: list[str], sizes: list[int]) -> 
 
 def main() -> None:
     """Run the command."""
-    parser = argparse.ArgumentParser(prog="python -m tests.screenshots", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.screenshots", description=__doc__)
     parser.add_argument("--gallery", type=Path, metavar="DIR", help="write the gallery to DIR")
     parser.add_argument("--networks", nargs="+", choices=NETWORKS, help="default: all")
     parser.add_argument(

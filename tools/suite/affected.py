@@ -1,4 +1,4 @@
-"""Lists the test files of the changes since a commit: ``python -m tests.suite.affected COMMIT``.
+"""Lists the test files of the changes since a commit: ``python -m tools.suite.affected COMMIT``.
 
 A changed file selects these, in all tiers:
 
@@ -22,7 +22,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tests.suite import related
+from tools.suite import related
 
 SUITE: Final = ("tests", "examples")
 COMPLETENESS: Final = Path("tests/unit/completeness")

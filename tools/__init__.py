@@ -1,0 +1,1 @@
+"""Programs for contributors: test selection, mutants, source rules and pictures."""
