@@ -86,11 +86,10 @@ GATE_UNIT = tests/unit tests/property
 # About half of their running time.
 GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland
 # The rest repeats these, because CI runs it with another version of Python.
-BOTH_TIERS = tests/sim/cluster/test_python_versions.py
+BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
 GATE_CLUSTERS = \
-  $(BOTH_TIERS) \
   tests/e2e/networks/test_fault_recovery.py \
   tests/sim/cluster/test_incidents.py \
   tests/e2e/docs/test_tutorial_coreos.py \
@@ -157,7 +156,7 @@ rest-background:
 # Tests in virtual time never wait.  With a low priority, they use the CPU time that the others
 # leave, so they need a longer timeout.
 rest-simulations: setup
-	PYTEST_TIMEOUT=900 nice -n 5 $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS)
+	PYTEST_TIMEOUT=900 nice -n 5 $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS) $(BOTH_TIERS)
 
 # The tests that measure time run while nothing else does.
 rest-serial: setup

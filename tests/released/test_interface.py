@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import copy
 import http.client
-import json
 import sys
 import tomllib
 from pathlib import Path
@@ -17,7 +16,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import parse
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.released.checkout import THIS, Checkout
-from tests.released.command_line import command_line, lost_abbreviations, no_longer_works
+from tests.released.listings import listed
 from tests.released.write import serving
 
 if TYPE_CHECKING:
@@ -44,26 +43,6 @@ def product(tmp_path: Path) -> Checkout:
     return Checkout(THIS, tmp_path)
 
 
-@pytest.fixture(scope="module")
-def options(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    return command_line(Checkout(THIS, tmp_path_factory.mktemp("pw")))
-
-
-def listed(path: Path) -> list[str]:
-    """The lines of a file that are no comments."""
-    lines = path.read_text().splitlines()
-    return [line for line in lines if line and not line.startswith("#")]
-
-
-def test_every_subcommand_accepts_its_released_arguments(
-    interface: Path, options: dict[str, Any]
-) -> None:
-    before: dict[str, Any] = json.loads((interface / "command-line.json").read_text())
-    refused = list(no_longer_works(options, before))
-    assert not refused, "\n".join(refused)
-    assert not list(lost_abbreviations(options, before)), "add them to cli/abbreviations.py"
-
-
 def test_only_released_abbreviations_may_be_ambiguous(capsys: pytest.CaptureFixture[str]) -> None:
     _, args = parse(["reach", "shop.yaml", "--fail", "--s=shop.svg"])
     assert (args.fail_on_findings, args.fail_on_new_findings) == (True, False)
@@ -71,13 +50,6 @@ def test_only_released_abbreviations_may_be_ambiguous(capsys: pytest.CaptureFixt
     with pytest.raises(SystemExit):
         parse(["reach", "--f", "shop.yaml"])
     assert "ambiguous option: --f" in capsys.readouterr().err
-
-
-def test_every_python_name_is_there(product: Checkout) -> None:
-    files = HERE.glob("interface-*/*-names.txt")
-    names = "\n".join(sorted({name for file in files for name in listed(file)}))
-    missing = product.run(sys.executable, "-P", str(HERE / "find_names.py"), stdin=names)
-    assert not missing, f"no longer there, or not as documented:\n{missing}"
 
 
 def test_the_extra_explore_installs_hypothesis() -> None:

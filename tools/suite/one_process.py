@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
 TIERS: Final = ("tests/unit/", "tests/property/", "tests/sim/")
+# Only a fresh interpreter shows what a module imports.
+EXEMPT: Final = "tests/unit/completeness/"
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -32,9 +34,9 @@ class _NoChildren:
         self._before = _page_faults_of_children()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_teardown(self) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, None, None]:
         yield
-        if _page_faults_of_children() != self._before:
+        if _page_faults_of_children() != self._before and not item.nodeid.startswith(EXEMPT):
             pytest.fail("this test ran a process; move it to e2e or interop", pytrace=False)
 
 

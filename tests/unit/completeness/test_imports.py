@@ -16,7 +16,7 @@ from podwire.emulator.userland.images import table as image_table
 from podwire.emulator.userland.shell import commands
 from podwire.emulator.userland.shell.commands import table as command_table
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.slow
 
 
 def imported_by(code: str) -> list[str]:
