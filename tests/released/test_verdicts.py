@@ -28,7 +28,6 @@ def recordings(name: str) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.e2e
-@pytest.mark.thorough("flannel", "weave")
 @pytest.mark.parametrize("name", INPUTS)
 def test_a_verdict_changes_only_with_evidence(name: str, tmp_path: Path) -> None:
     now = verdicts(Checkout(THIS, tmp_path), name)
