@@ -16,8 +16,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help affected test-released record-runs search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
-  test-newest readme-examples gate-checks gate-unit gate-unit-first gate-unit-second gate-clusters \
-  rest-concurrent rest-suite rest-upstream rest-background rest-simulations rest-serial \
+  test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks all-gate \
+  test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
   soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
   docs docs-serve site generate screenshots terminal-picture animation \
@@ -56,8 +56,15 @@ $(VENV)/.installed: $(VENV)/.created pyproject.toml
 	@$(COMPILE_IMPORTS)
 	@touch $@ $(VENV)/.runtime
 
+FIRST_TARGETS = setup demo affected test check generate
 help: ## List these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v first="$(FIRST_TARGETS)" \
+	  '/^[a-z-]+:.*## / { lines[$$1] = sprintf("%-20s %s", $$1, $$2); names[++total] = $$1 } \
+	   END { count = split(first, firsts, " "); \
+	         for (i = 1; i <= count; i++) { print lines[firsts[i]]; delete lines[firsts[i]] } \
+	         print "\nLess often:"; \
+	         for (i = 1; i <= total; i++) if (names[i] in lines) print lines[names[i]] }' \
+	  $(MAKEFILE_LIST)
 
 demo: $(VENV)/.runtime ## Follow a request through flannel, Calico and gossip
 	$(BIN)/podwire demo --overview
@@ -80,12 +87,11 @@ CPUS = $(shell nproc 2>/dev/null || sysctl -n hw.ncpu)
 workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loadscope-reorder \
   --max-worker-restart 0
 
-# The gate: five minutes on two cores.  Tiers are paths, so a worker imports only the tests of its tier.
-GATE_CHECKS = lint python-types contracts docs
+# The gate.  Tiers are paths, so a worker imports only the tests of its tier.
 GATE_UNIT = tests/unit tests/property
 # About half of their running time.
 GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland
-# The rest repeats these, because CI runs it with another version of Python.
+# The simulations repeat these, because CI runs them with another version of Python.
 BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
@@ -103,12 +109,15 @@ GATE = $(GATE_UNIT) $(GATE_CLUSTERS)
 HOST_PROGRAMS = basename bash cat cp dirname env grep sed sh sleep
 GATE_PATH = PATH="$(abspath $(BIN)):$(abspath $(VENV))/host-programs"
 
-test: setup ## Run the gate: linters, type checks and the main tests
-	@$(SUMMARIZED) $(CONCURRENT_STEPS) gate-checks gate-unit gate-clusters
+test: setup ## Run the gate: the unit tests, and whole clusters of each pod network
+	@$(SUMMARIZED) $(CONCURRENT_STEPS) gate-unit gate-clusters
 
-# With a low priority, these use the CPU time that the tests leave.
-gate-checks:
-	@nice -n 5 $(STEPS) --jobs 1 $(call in_shard,$(GATE_CHECKS))
+check: setup ## Run the gate and the static checks, before a commit
+	@$(SUMMARIZED) $(STEPS) --jobs 1 static-checks test
+
+STATIC_CHECKS = lint python-types contracts docs
+static-checks: setup ## Run the linters, mypy, the import contracts and the check of the manual's links
+	@$(SUMMARIZED) $(STEPS) --jobs $(CPUS) --output-sync=target $(call in_shard,$(STATIC_CHECKS))
 
 # Each half gets half of the CPUs, so two CPUs need no xdist.  With so many short tests, its reports
 # and the collection of all tests by each worker take a tenth of the time.
@@ -126,41 +135,51 @@ $(VENV)/host-programs: Makefile | setup
 	@rm -rf $@ && mkdir $@
 	@for name in $(HOST_PROGRAMS); do ln -s "$$(command -v $$name)" $@/$$name || exit; done
 
-test-all: setup ## Run the gate and the rest, as CI does
-	@$(SUMMARIZED) $(STEPS) --jobs 1 test test-rest
+# The gate may use another environment, and thus another Python.
+GATE_VENV = $(VENV)
+test-all: setup ## Run the static checks and all tests (needs root and .ci/install-peers)
+	@$(SUMMARIZED) $(STEPS) --jobs 1 all-gate test-rest
+
+all-gate:
+	@$(STEPS) check VENV=$(GATE_VENV)
+
+# One tier at a time, so that tests with real timers do not compete with simulations.
+test-rest: setup ## Run the four tiers that the gate leaves out
+	@$(SUMMARIZED) $(STEPS) --jobs 1 test-serial test-simulations test-peers test-processes
 
 SUITE = tests examples
 SIMULATIONS = tests/sim
+INTEROP = tests/interop
 UPSTREAM = tests/upstream
-REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(filter-out $(BOTH_TIERS),$(GATE)))
-# Only a thorough run repeats the packet tests after minutes of compiling, and the search examples.
-REST_BUILDS = test-compose test-lowest dashboard-types \
-  $(if $(filter brief quick,$(HYPOTHESIS_PROFILE)),,test-compiled search-examples)
-test-rest: setup ## Run the tests that the gate leaves out (needs root and .ci/install-peers)
-	@$(SUMMARIZED) $(STEPS) --jobs 1 rest-concurrent rest-serial
+REST_PYTEST = $(PYTEST) -m "not serial" $(addprefix --ignore=,$(GATE))
 
-rest-concurrent:
-	@$(CONCURRENT_STEPS) rest-suite rest-upstream rest-background
+test-serial: setup ## Run the tests that measure time, while nothing else runs
+	$(SUMMARIZED) $(PYTEST) -m serial $$(grep -rlF --include='test_*.py' mark.serial $(SUITE))
 
-# Two workers for each CPU, because many of these tests wait for timers.
-rest-suite: setup
-	$(REST_PYTEST) $(call workers,$(CPUS) * 2) --ignore=$(SIMULATIONS) --ignore=$(UPSTREAM) $(SUITE)
+# The largest simulations compute for minutes, so they need a longer timeout.
+test-simulations: setup ## Run the tests in virtual time
+	PYTEST_TIMEOUT=900 $(SUMMARIZED) $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS) $(BOTH_TIERS)
+
+test-peers: setup ## Test with real programs, the real control plane, Compose and the lowest dependencies
+	@$(SUMMARIZED) $(CONCURRENT_STEPS) peers-interop peers-upstream peers-builds
+
+peers-interop:
+	$(REST_PYTEST) $(call workers,$(CPUS)) $(INTEROP)
 
 # In one process, these files share one real control plane.
-rest-upstream: setup
+peers-upstream:
 	$(REST_PYTEST) $(UPSTREAM)
 
-rest-background:
-	@$(STEPS) --jobs 1 $(call in_shard,$(REST_BUILDS)) rest-simulations
+# Only a thorough run repeats the packet tests after minutes of compiling, and the search examples.
+IS_THOROUGH = $(filter-out brief quick,$(HYPOTHESIS_PROFILE))
+PEER_BUILDS = test-compose test-lowest dashboard-types $(if $(IS_THOROUGH),test-compiled search-examples)
+peers-builds:
+	@$(STEPS) --jobs 1 $(call in_shard,$(PEER_BUILDS))
 
-# Tests in virtual time never wait.  With a low priority, they use the CPU time that the others
-# leave, so they need a longer timeout.
-rest-simulations: setup
-	PYTEST_TIMEOUT=900 nice -n 5 $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS) $(BOTH_TIERS)
-
-# The tests that measure time run while nothing else does.
-rest-serial: setup
-	$(PYTEST) -m serial $$(grep -rlF --include='test_*.py' mark.serial $(SUITE))
+# Two workers for each CPU, because many of these tests wait for timers.
+test-processes: setup ## Run all other tests, most of which start clusters of processes
+	$(SUMMARIZED) $(REST_PYTEST) $(call workers,$(CPUS) * 2) \
+	  $(addprefix --ignore=,$(SIMULATIONS) $(INTEROP) $(UPSTREAM)) $(SUITE)
 
 # compose.yaml on the host's Docker engine, or as root on a private one.
 test-compose: setup ## Test compose.yaml on a Docker engine
@@ -187,9 +206,9 @@ test-macos: setup ## Test on macOS, or under an imitation of it
 
 # Four times the random examples, and the tests marked "thorough": before a release, and after changes
 # to the lower layers.
-thorough: setup ## Run test-all with its repetitions and more random examples [SHARD=k/n]
-	@$(if $(SHARD),$(SHARDS) >/dev/null)
-	@$(STEPS) test-all HYPOTHESIS_PROFILE=whole
+thorough: setup ## Run test-all with repetitions and more examples; resumes where it stopped [SHARD=k/n]
+	@$(BIN)/python -m tools.suite.thorough $(if $(SHARD),--shard "$(SHARD)") -- \
+	  $(STEPS) test-all HYPOTHESIS_PROFILE=$(or $(IS_THOROUGH),whole)
 
 # With all of their runs; tests/e2e gives them fewer.
 search-examples: setup

@@ -16,7 +16,28 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  # The stages of .ci/run that need only Python and make.
+  quick:
+    runs-on: ubuntu-24.04
+    container:
+      image: python:3.11-bookworm
+      options: --init
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [demo, static, test]
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - name: Trust the checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: bash .ci/run ${{ matrix.stage }}
+
+  # The other stages; weekly, the shards of the thorough run instead.
+  slow:
+    needs: quick
     runs-on: ubuntu-24.04
     # .ci/install-peers installs Debian 12's packages as peers.  Their tests need network namespaces.
     container:
@@ -26,9 +47,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        arguments: >-
+        stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["thorough 1/4", "thorough 2/4", "thorough 3/4", "thorough 4/4"]' || '[""]') }}
+          && '["thorough 1/4", "thorough 2/4", "thorough 3/4", "thorough 4/4"]'
+          || '["serial", "simulations", "peers", "processes"]') }}
     env:
       # Pushes get the same Hypothesis examples each time.  The weekly run draws new ones, and includes
       # the tests marked "thorough".
@@ -42,7 +64,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: bash .ci/run ${{ matrix.arguments }}
+      - run: bash .ci/run ${{ matrix.stage }}
 
   # New releases of the dependencies would fail unrelated pushes, so only the weekly run tries them.
   newest:

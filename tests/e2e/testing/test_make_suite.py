@@ -23,13 +23,10 @@ pytestmark = [
 ]
 
 GATE_FILES: Final = ("tests/unit/test_a.py", "tests/property/test_b.py", "tests/e2e/test_gate.py")
-REST_FILES: Final = (
-    "tests/e2e/test_rest.py",
-    "tests/new_tier/test_c.py",
-    "examples/test_d.py",
-    "tests/sim/test_e.py",
-    "tests/upstream/test_f.py",
-)
+SIMULATION: Final = "tests/sim/test_e.py"
+PEER_FILES: Final = ("tests/upstream/test_f.py", "tests/interop/test_g.py")
+PROCESS_FILES: Final = ("tests/e2e/test_rest.py", "tests/new_tier/test_c.py", "examples/test_d.py")
+ALL_FILES: Final = (*GATE_FILES, SIMULATION, *PEER_FILES, *PROCESS_FILES)
 RECORDS = """
 def record(name):
     with open("ran", "a") as file:
@@ -56,11 +53,9 @@ addopts = -p xdist.plugin -p tests.support.skips -p tools.suite.counts -p tools.
 """
 
 
-def make(
-    directory: Path, tests: Mapping[str, str], *arguments: str, skips: str = "allow"
-) -> tuple[int, str]:
-    """Run the real Makefile on a small project; return the exit code and the output."""
-    for name in (*GATE_FILES, *REST_FILES):
+def write_project(directory: Path, tests: Mapping[str, str]) -> None:
+    """Write a small project that uses the real Makefile."""
+    for name in ALL_FILES:
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(f"import os, pytest\n{tests.get(name, RECORDS)}")
     (directory / "pytest.ini").write_text(PYTEST_INI)
@@ -70,9 +65,16 @@ def make(
     (directory / "locks").mkdir()
     for name in ("locks/requirements-dev.lock", "pyproject.toml", ".created", ".installed"):
         (directory / name).touch()
+
+
+def make(
+    directory: Path, tests: Mapping[str, str], *arguments: str, skips: str = "allow"
+) -> tuple[int, str]:
+    """Run make on a small project; return the exit code and the output."""
+    write_project(directory, tests)
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
-    settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]
-    settings.append(f"GATE_UNIT_FIRST={GATE_FILES[0]}")
+    settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "STATIC_CHECKS=setup", "PEER_BUILDS=setup"]
+    settings += [f"GATE_UNIT_FIRST={GATE_FILES[0]}", f"BOTH_TIERS={GATE_FILES[0]}"]
     env = {name: value for name, value in os.environ.items() if not name.startswith(OF_OUTER_MAKE)}
     env |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
@@ -86,15 +88,20 @@ def make(
     return done.returncode, done.stdout + done.stderr
 
 
-def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
+def test_every_test_runs_once_and_one_tier_at_a_time(tmp_path: Path) -> None:
     code, out = make(tmp_path, {}, "test-all")
     assert code == 0, out
-    ran = (tmp_path / "ran").read_text().splitlines()
-    assert sorted(ran[:3]) == sorted(f"{name} concurrent" for name in GATE_FILES)
-    assert sorted(ran[3:8]) == sorted(f"{name} concurrent" for name in REST_FILES)
-    assert sorted(ran[8:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
-    assert re.search(r"^rest-serial +\d+ s +\d+ s +8  ok$", out, re.MULTILINE), out
-    assert out.splitlines()[-1] == "16 passed, 0 failed, 0 skipped"
+    ran = iter((tmp_path / "ran").read_text().splitlines())
+    for files, test in [
+        (GATE_FILES, "concurrent"),
+        (ALL_FILES, "serial"),
+        ((SIMULATION, GATE_FILES[0]), "concurrent"),
+        (PEER_FILES, "concurrent"),
+        (PROCESS_FILES, "concurrent"),
+    ]:
+        assert {next(ran) for _ in files} == {f"{name} {test}" for name in files}
+    assert re.search(r"^test-serial +\d+ s +\d+ s +9  ok$", out, re.MULTILINE), out
+    assert out.splitlines()[-1] == "19 passed, 0 failed, 0 skipped"
 
 
 def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
@@ -103,7 +110,8 @@ def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
         code, out = make(tmp_path / number, {}, "thorough", f"SHARD={number}/2")
         assert code == 0, out
         shares += (tmp_path / number / "ran").read_text().splitlines()
-    assert len(shares) == len(set(shares)) == 2 * len(GATE_FILES + REST_FILES)
+    # One file belongs to both the gate and the simulations.
+    assert len(shares) - 1 == len(set(shares)) == 2 * len(ALL_FILES)
 
 
 def test_an_invalid_shard_runs_nothing(tmp_path: Path) -> None:
@@ -118,9 +126,9 @@ def test_an_invalid_shard_runs_nothing(tmp_path: Path) -> None:
     [
         ("test", GATE_FILES[0], FAILS_ONCE),
         ("test", GATE_FILES[2], "def test_needs_a_peer(): assert os.system('make -v') == 0"),
-        ("test-rest", REST_FILES[0], "def test_exits(): os._exit(0)"),
-        ("test-rest", REST_FILES[0], "@pytest.mark.serial\ndef test_serial(): assert False"),
-        ("test-rest", REST_FILES[3], "def test_simulation(): assert False"),
+        ("test-rest", PROCESS_FILES[0], "def test_exits(): os._exit(0)"),
+        ("test-rest", PROCESS_FILES[0], "@pytest.mark.serial\ndef test_serial(): assert False"),
+        ("test-rest", SIMULATION, "def test_simulation(): assert False"),
     ],
     ids=["flaky", "host program in the gate", "dead worker", "serial", "simulation"],
 )
@@ -138,10 +146,20 @@ def test_a_test_that_exits_successfully_fails_the_gate(tmp_path: Path) -> None:
     assert "gate-unit-first: pytest exited before the end of its run" in out, out
 
 
-def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path) -> None:
-    code, out = make(tmp_path, {}, "test", "GATE_CHECKS=missing")
-    assert code != 0
+@pytest.mark.parametrize(("target", "fails"), [("check", True), ("test", False)])
+def test_a_failed_static_check_fails_only_check(tmp_path: Path, target: str, fails: bool) -> None:
+    code, out = make(tmp_path, {}, target, "STATIC_CHECKS=missing")
+    assert (code != 0) == fails
     assert len((tmp_path / "ran").read_text().splitlines()) == len(GATE_FILES), out
+
+
+def test_help_begins_with_six_targets_and_lists_each_target_once(tmp_path: Path) -> None:
+    first, others = make(tmp_path, {}, "help")[1].split("\n\nLess often:\n")
+    names = [line.split()[0] for line in f"{first}\n{others}".splitlines()]
+    assert len(first.splitlines()) == 6
+    assert names[:6] == ["setup", "demo", "affected", "test", "check", "generate"]
+    described = re.findall(r"^([a-z-]+):.*## ", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert sorted(names) == sorted(described)
 
 
 @pytest.mark.parametrize(
