@@ -4,7 +4,7 @@
 - ``node`` assembles a machine from ``kubelet``, ``kubeproxy`` and a pod network.  ``cni`` has
   plugins that connect pods, and ``networkpolicy`` enforces policies for Weave and flannel.
 - The pod networks are ``flannel``, ``calico``, ``gossip`` and ``weave``.  ``networks.py`` lists
-  them, and ``pod_network`` has their base classes.
+  them, ``pod_network`` has their base classes, and ``node_base`` the parts of a node that they use.
 - ``bird`` is a BGP speaker with BIRD's semantics, which Calico, ``router`` and ``metallb`` run.
 """
 

@@ -509,4 +509,6 @@ LATER: Final = (
     ("emulator.compare.topology.core.graph", "emulator.net.graphs.graph"),
     ("emulator.compare.topology.core.shapes", "emulator.net.graphs.shapes"),
     ("emulator.compare.topology.core.file_format", "emulator.net.graphs.file_format"),
+    ("agents.node.config", "agents.pod_network.node_config"),
+    ("agents.node.underlay_map", "agents.node_base.underlay_map"),
 )

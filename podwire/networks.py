@@ -15,8 +15,7 @@ from podwire.exports import lazy
 if TYPE_CHECKING:
     from podwire.agents.cni.runtime import bridged_pods
     from podwire.agents.kubelet.sandbox import PodAttachment, PodNetwork, Sandbox
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import (
         Cluster,
         ControlPlane,
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
         Verb,
         require_subnets,
     )
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.pod_network.rules import PodRules
     from podwire.agents.routed.protocol import RoutingProtocol, Timer
     from podwire.agents.routed.real_daemon import DaemonNode, RoutingDaemon
@@ -117,8 +117,8 @@ __all__ = [
 _SOURCES = {
     "agents.cni.runtime": "bridged_pods",
     "agents.kubelet.sandbox": "PodAttachment PodNetwork Sandbox",
-    "agents.node.config": "NodeConfig",
-    "agents.node.underlay_map": "UnderlayEntry",
+    "agents.pod_network.node_config": "NodeConfig",
+    "agents.node_base.underlay_map": "UnderlayEntry",
     "agents.pod_network": (
         "Cluster ControlPlane ControlPlaneNetwork DaemonEnv Demo Machine "
         "Network NodeNetwork Ports Misconfiguration Traffic Verb require_subnets"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.networkpolicy.core.flows import Flow, PolicyProblem, Ruling
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.emulator.base.clock import Clock

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.etcd.client import EtcdClient

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Mapping
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.netns import NetNs

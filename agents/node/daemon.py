@@ -22,8 +22,8 @@ from podwire.agents.node.ssh_server import SshServer
 from podwire.agents.node.uplink import Uplink
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.userland.shell.context import ShellContext
 

@@ -13,9 +13,15 @@ import math
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.control.programs.followers import Followers
-from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
-from podwire.agents.node.fault_store import broadcast, change_faults, distribute
 from podwire.agents.node.program_faults import ProgramFaults
+from podwire.agents.node_base.core.fault_state import (
+    FaultState,
+    Member,
+    Report,
+    faults_message,
+    matches,
+)
+from podwire.agents.node_base.fault_store import broadcast, change_faults, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_link_local, is_loopback, parse_address
 from podwire.emulator.net.faults import (
@@ -40,10 +46,10 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.sandbox import Sandbox
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.fault_counts.meter import FaultMeter
-    from podwire.agents.node.fault_store import Faults
-    from podwire.agents.node.links import Links
+    from podwire.agents.node_base.fault_store import Faults
+    from podwire.agents.node_base.links import Links
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.fault_tallies import NodeTallies
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv

@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.message_parsers import cluster_parsers
-from podwire.agents.node.core.annotations import network_annotations
+from podwire.agents.node_base.core.annotations import network_annotations
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.faults import NodeFaults
-    from podwire.agents.node.links import Links
     from podwire.agents.node.route_notices import RouteNotices
+    from podwire.agents.node_base.links import Links
     from podwire.agents.pod_network import NodeNetwork
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 
 

@@ -17,7 +17,7 @@ GUESTBOOK: Final = Path(__file__).parent / "files" / "guestbook.yaml"
 if TYPE_CHECKING:
     import logging
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.userland.shell.context import Command
 
 

@@ -13,9 +13,9 @@ from podwire.emulator.net.wire import ipv4, marked_frame
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
 
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.links import Links
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.links import Links
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address, LinkTransport
 

@@ -10,7 +10,7 @@ import os
 import signal
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.agents.node.underlay_map import UnderlayMap
+from podwire.agents.node_base.underlay_map import UnderlayMap
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.net.topology import MTU
@@ -21,9 +21,9 @@ from podwire.etcd.client import EtcdClient
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.startup_barrier import StartupBarrier
-    from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
+    from podwire.agents.node_base.underlay_map import OnChange, UnderlayEntry
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.kernel_driver import TimedKernel

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.units.unit import Unit
+from podwire.agents.node_base.unit import Unit
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.disk_errors import file_problem
 from podwire.emulator.base.waits import wait_for_event

@@ -42,11 +42,11 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.proxier import Proxier
     from podwire.agents.metallb.daemon import BgpSpeaker
     from podwire.agents.metallb.state import SpeakerState
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import Daemon, DaemonEnv, NodeNetwork
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.router.speakers import RouterSpeakers
     from podwire.emulator.host.control.node_state import Listener
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces

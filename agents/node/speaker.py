@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.metallb.layer2 import Overrides
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.stack.devices.base import Device

@@ -9,21 +9,22 @@ from podwire.agents.node.boundary.early_ports import EarlyPorts
 from podwire.agents.node.boundary.host_ports import HostPorts
 from podwire.agents.node.boundary.node_ports import NodePorts
 from podwire.agents.node.boundary.stack import BoundaryStack
-from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
-from podwire.agents.node.underlay_map import UnderlayEntry, changes
+from podwire.agents.node_base.links import Links
+from podwire.agents.node_base.underlay_map import UnderlayEntry, changes
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.addr import format_ip, format_mac, parse_address, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.topology import MANAGEMENT_NIC
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
-    from podwire.agents.node.underlay_map import OnChange
+    from podwire.agents.node_base.underlay_map import OnChange
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import LinkTransport
     from podwire.emulator.net.stack.kernel import Kernel
@@ -62,7 +63,10 @@ class Uplink:
             owners = config.topology.by_address
             eth0.table.subnet6 = config.network6
             eth0.table.planned_owner = lambda ip: owners[ip].ip if ip in owners else 0
-        self.links: Links = Links(config, env, eth0, self.boundary)
+        servers = {relay.name for relay in config.relays}
+        self.links: Links = Links(
+            config.name, config.ip, config.topology, servers, env, eth0, self.boundary
+        )
         self.transport = self._connect_fabric(env, kernel) if is_routed else self._connect(kernel)
         own = {config.ip, *self.boundary.own_addresses}
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
@@ -72,7 +76,7 @@ class Uplink:
         hosts = {config.name: [format_ip(ip) for ip in (config.ip, config.ip6) if ip]}
         self.network = StackNetwork(kernel.root, asyncio.get_running_loop(), hosts=hosts)
         # For the clients of the API server and etcd.
-        self.servers = server_network(config, self.network, self.links)
+        self.servers = _server_network(config, self.network, self.links)
         self.links.on_change.append(self.servers.close_direct)
         self.node_ports = NodePorts(
             self.boundary.network,
@@ -86,7 +90,7 @@ class Uplink:
             node_ip6=format_ip(config.ip6) if config.ip6 else "",
         )
         if config.port_lists is not None:
-            from podwire.agents.node.boundary.port_list import PORTS, PortList
+            from podwire.agents.node_base.port_list import PORTS, PortList
 
             listed = PortList(config.port_lists, config.host + PORTS, env.log)
             self.node_ports.on_applied = listed.write
@@ -190,3 +194,22 @@ class Uplink:
         self._early_ports.close()
         await self.boundary.close()
         await self.transport.close()
+
+
+def _server_network(config: NodeConfig, network: StackNetwork, links: Links) -> ServerNetwork:
+    """The network for clients of the API server and etcd."""
+    servers = [
+        Server(each.host, each.host_port, format_ip(each.ip), each.port, each.socket, each.via)
+        for each in config.relays
+    ]
+    # Until the user configures the routers without BGP, nodes could not start through them.
+    routers = config.topology.of_kind("router") if config.topology.is_routed else ()
+    has_routes = bool(routers) and all(each.speaks_bgp for each in routers)
+    in_fabric = {format_ip(each.ip) for each in config.shared_relays} if has_routes else ()
+    return ServerNetwork(
+        network,
+        servers,
+        lambda ip: (
+            config.emulates_control or ip in in_fabric or links.are_impaired(parse_address(ip))
+        ),
+    )

@@ -7,6 +7,8 @@ A network consists of up to three classes:
 - ``NodeNetwork``: its daemons on every node, and the plugin that connects pods.
 - ``ControlPlaneNetwork``: its custom resources and controllers; many networks have none.
 
+``node_config.py`` has the settings of a node, which include its ``Network``.
+
 Most methods and attributes are optional.  ``examples/own-network`` is a small, complete network.
 """
 

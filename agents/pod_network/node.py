@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.kubelet.sandbox import PodNetwork
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.links import Links
-    from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.links import Links
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.unit import Unit
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.networkpolicy.core.flows import Flow, PolicyProblem, Ruling
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network.command_line import Demo
     from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.agents.pod_network.node import Machine, NodeNetwork

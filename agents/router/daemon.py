@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.events import Event
     from podwire.agents.bird.daemon import BirdDaemon
     from podwire.agents.bird.emulated_tcp import EmulatedTcp
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork

@@ -12,7 +12,7 @@ from podwire.emulator.net.addr import ip_version
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv

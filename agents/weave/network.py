@@ -16,7 +16,7 @@ from podwire.emulator.net.wire.messages import MessageParser
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
 
 

@@ -11,7 +11,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.node.boot_script import BOOT_LOG, BOOT_SCRIPT
-from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S
+from podwire.agents.node_base.fault_store import RESPONSE_TIMEOUT_S
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.learn.lesson import Command, FaultStep

@@ -24,6 +24,7 @@ ERA_READERS: Final = {
     "agents/node/commands.py",
 }
 ERA_IDENTIFIERS: Final = {"ERAS", "find_era", "KUBEADM_2018", "COREOS_2017"}
+SHARED_CODE: Final = ("emulator/", "agents/node/", "agents/node_base/", "agents/pod_network/node")
 # They choose a network as a user does: for the demo's clusters, and in the cluster files of people
 # who come from kind and k3d.
 NETWORK_CHOOSERS: Final = {
@@ -52,6 +53,5 @@ def identified_eras(file: SourceFile) -> Iterator[ast.AST]:
 
 def network_names(file: SourceFile) -> Iterator[ast.AST]:
     """Ask the pod network through its interface; only its own package knows its name."""
-    is_shared = file.path.startswith(("emulator/", "agents/node/"))
-    if is_shared and file.path not in NETWORK_CHOOSERS:
+    if file.path.startswith(SHARED_CODE) and file.path not in NETWORK_CHOOSERS:
         yield from (node for node in file.nodes(ast.Constant) if node.value in networks.NAMES)

@@ -56,8 +56,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.node.inspector import Inspector
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
-    from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason

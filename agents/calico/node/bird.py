@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.states import State
     from podwire.agents.bird.observers import BmpClient, MrtLog
     from podwire.agents.calico.settings import CalicoNetworkSettings
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net import topology
@@ -241,7 +241,7 @@ class NodeBird(WireSpeaker):
         daemon.on_data = lambda: env.notices.note_exchange("BGP")
         # A node has one list of keys, so only one of its speakers writes it.
         if self._node.port_lists is not None and self.version == min(self._node.families):
-            from podwire.agents.node.boundary.port_list import KEYS, PortList
+            from podwire.agents.node_base.port_list import KEYS, PortList
 
             keys = PortList(self._node.port_lists, self._node.host + KEYS, env.log)
             daemon.on_keys = lambda by_host: keys.write([*by_host.items()])

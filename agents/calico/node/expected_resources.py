@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.edits import Resources
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.settings import CalicoNetworkSettings
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.topology import Machine
 
 

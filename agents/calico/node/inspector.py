@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.edits import Resources
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.mirror import Mirror
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.reasons import Question, Reason
 
     # Returns the mistakes in a copy of the datastore.

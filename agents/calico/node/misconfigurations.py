@@ -10,7 +10,7 @@ from podwire.agents.calico.resources.kinds import labels_of, resource_key, resou
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import peer_address
-from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
+from podwire.agents.node_base.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.topology import Address
 
 

@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.settings import CalicoNetworkSettings
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import Machine
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.kube.client.rest import RestClient
 
 # Between requests for the Kubernetes Node.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
 from podwire.agents.calico.resources.net import bird_name
-from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.wire.ipv6 import MIN_MTU
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
     from podwire.agents.calico.node.bird import NodeBird
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.userland.shell.context import ShellContext
 

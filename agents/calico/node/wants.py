@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.felix.core.apply import Programmed
     from podwire.agents.calico.felix.core.chains import TableRules
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Session
 
 

@@ -19,8 +19,8 @@ from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.node.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.flannel.settings import FlannelNetworkSettings
-from podwire.agents.node.core.annotations import pod_cidr_annotation
-from podwire.agents.node.core.attachment import nodes_off_link
+from podwire.agents.node_base.core.annotations import pod_cidr_annotation
+from podwire.agents.node_base.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import ExhaustedError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.flannel.node.family import Knowledge
     from podwire.agents.flannel.node.interface import Choice
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants

@@ -9,7 +9,7 @@ import functools
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.agents.node.core.attachment import wrong_interface
+from podwire.agents.node_base.core.attachment import wrong_interface
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from podwire.agents.flannel.core.iface_options import IfaceOptions
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.stack.netns import NetNs
 
 

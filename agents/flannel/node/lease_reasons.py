@@ -15,7 +15,7 @@ from podwire.etcd.core.access import NO_ACCESS
 if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import Lease
     from podwire.agents.flannel.node.family import Knowledge
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.addr import Prefix
 
 

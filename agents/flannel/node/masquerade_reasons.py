@@ -9,8 +9,8 @@ from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import Machine
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.net.addr import Prefix
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.flannel.node.assembly import FlannelNode
-from podwire.agents.node.policy_controller import PolicyController
+from podwire.agents.pod_network.policy_controller import PolicyController
 from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:

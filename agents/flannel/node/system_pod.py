@@ -14,7 +14,7 @@ from podwire.agents.flannel.core.config import (
     parse_network_config,
 )
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
-from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod, changed_keys
+from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod, changed_keys
 from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.base.go.flags import split_flag
 from podwire.emulator.net.addr import Prefix

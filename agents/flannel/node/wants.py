@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.config import NetworkConfig
     from podwire.agents.flannel.core.lease import Lease
     from podwire.agents.flannel.node.family import Knowledge
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Session, SharedSettings
 
 

@@ -13,7 +13,7 @@ from podwire.agents.gossip.core.seeds import Seed
 from podwire.agents.gossip.core.streams import REMEMBERED
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.node.initial_members import member_address
-from podwire.agents.node.underlay_map import UnderlayEntry, socket_of
+from podwire.agents.node_base.underlay_map import UnderlayEntry, socket_of
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 

@@ -33,8 +33,8 @@ from podwire.agents.gossip.node.serf import SerfTools
 from podwire.agents.gossip.node.subnets import OwnSubnets
 from podwire.agents.gossip.node.tunnel_watch import TunnelWatch
 from podwire.agents.gossip.settings import GOSSIP
-from podwire.agents.node.core.annotations import pod_cidr_annotation
-from podwire.agents.node.underlay_map import socket_of
+from podwire.agents.node_base.core.annotations import pod_cidr_annotation
+from podwire.agents.node_base.underlay_map import socket_of
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.agents.gossip.node.keys import KeyFile
     from podwire.agents.gossip.settings import GossipNetworkSettings
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.reasons import Question, Reason

@@ -10,7 +10,7 @@ from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.subnets import SubnetPlan
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.agents.gossip.node.known_nodes import Directory, KnownNodes
-from podwire.agents.node.underlay_map import advertised_address
+from podwire.agents.node_base.underlay_map import advertised_address
 from podwire.emulator.base.sharing import shared_by_cluster
 from podwire.emulator.net.addr import parse_ip
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.gossip.settings import GossipNetworkSettings
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.graphs.graph import Graph
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Self, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
 
 K = TypeVar("K")
 V = TypeVar("V")

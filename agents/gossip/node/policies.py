@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.calico.cni.core.conf import INTERFACE_PREFIX
 from podwire.agents.gossip.node.assembly import GossipNode
 from podwire.agents.gossip.settings import GOSSIP
-from podwire.agents.node.policy_controller import PolicyController
+from podwire.agents.pod_network.policy_controller import PolicyController
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

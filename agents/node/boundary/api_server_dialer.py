@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.node.boundary.stack import BoundaryStack
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.aio.asyncio_network import P
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_connector import Dialer

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from podwire.agents.node.boundary.early_ports import EarlyPorts
-    from podwire.agents.node.core.published import PublishedPort
+    from podwire.agents.node_base.core.published import PublishedPort
     from podwire.emulator.host.sockets.peer_uid import Senders
     from podwire.emulator.net.aio.stack import StackNetwork
 

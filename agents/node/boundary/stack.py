@@ -34,7 +34,7 @@ from podwire.emulator.net.stack.records import NeighState
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.netns import NetNs
 

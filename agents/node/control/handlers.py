@@ -13,7 +13,7 @@ from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.full_tables import FullTables
 from podwire.agents.node.garbage import collection_paused
 from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip, format_mac, parse_address
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.pod_sockets import PodSockets
     from podwire.agents.node.commands import NodeCommands
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.control.programs.joined import JoinedPrograms
     from podwire.agents.node.control.walk.service import Walks
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_changes import NodeChange, NodeJournal

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping
 
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.links import Links
+    from podwire.agents.node_base.links import Links
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.faults import LinkFault
     from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
     from podwire.emulator.net.topology import Segment

@@ -11,7 +11,7 @@ from podwire.emulator.net.stack.ip.fib import NextHop, Route
 from podwire.emulator.net.topology import MANAGEMENT_NIC
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.stack.netns import NetNs
 
 

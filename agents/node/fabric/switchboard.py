@@ -21,9 +21,9 @@ from podwire.emulator.net.topology import mac_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.segment import Segment
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.link import Address, LinkTransport
     from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, Underlay
     from podwire.emulator.net.stack.kernel import Kernel

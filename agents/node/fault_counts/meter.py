@@ -24,8 +24,8 @@ from podwire.emulator.net.wire import ethernet, ip
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.fault_counts.exec_probes import Connection
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
     from podwire.emulator.net.faults import Impairment, LinkFault, Target
     from podwire.emulator.net.stack.devices.underlay import Egress

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec
     from podwire.agents.node.program_faults import ProgramFaults
-    from podwire.agents.node.system_pods.manifests import SystemContainer
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.core.system_pod import SystemContainer
+    from podwire.agents.node_base.unit import Unit
     from podwire.emulator.userland.shell.context import Command
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
 

@@ -25,7 +25,7 @@ from podwire.emulator.kube.manifests.writer.documents import write_yaml
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.agents.node.system_pods.manifests import Settings, SystemPod
+    from podwire.agents.node_base.core.system_pod import Settings, SystemPod
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.changes.reading import ObjectJournal
 

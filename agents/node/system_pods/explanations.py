@@ -10,11 +10,11 @@ from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.counterfactuals import create
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.system_pods.edits import Edit
-    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.node.system_pods.pods import SystemPods
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import Misconfiguration
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import SystemPodState
 
 

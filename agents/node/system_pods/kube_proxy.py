@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.kubeproxy.configuration import FILE, default_text
-from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:

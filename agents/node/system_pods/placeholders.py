@@ -16,8 +16,8 @@ from podwire.emulator.userland.images.stand_in import stand_in
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.services import Services
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.image import PulledImage

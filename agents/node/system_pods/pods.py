@@ -11,8 +11,8 @@ from podwire.agents.kubeproxy.configuration import FILE, read_configuration
 from podwire.agents.kubeproxy.other_mode import remove_other_mode
 from podwire.agents.node.system_pods.container import TOOLS, DaemonContainer, pulled_image, warn
 from podwire.agents.node.system_pods.kube_proxy import system_pods
-from podwire.agents.node.system_pods.manifests import Settings
 from podwire.agents.node.system_pods.startup import find_worker, until_settled, until_started
+from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.faults import NodeFaults
     from podwire.agents.node.system_pods.edits import Edit
-    from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
     from podwire.agents.pod_network import Misconfiguration, NodeNetwork
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.workloads.context import ContainerContext

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.system_pods.manifests import INSTALLED, SYSTEM_NAMESPACE
+from podwire.agents.node_base.core.system_pod import INSTALLED, SYSTEM_NAMESPACE
 from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import annotations_of, labels_of
@@ -16,8 +16,8 @@ from podwire.emulator.kube.client.rest import RestClient
 if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.worker import PodWorker
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
 
 POLL_S: Final = 0.05

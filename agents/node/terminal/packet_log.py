@@ -17,9 +17,9 @@ from podwire.emulator.net.udp.tapped_socket import TappedSocket
 from podwire.emulator.net.udp.underlay import UnderlayDriver
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.terminal.core.headers import Header, Headers
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address
     from podwire.emulator.net.udp.tapped_socket import Datagram

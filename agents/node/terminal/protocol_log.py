@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Mapping
 
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.agents.pod_network import NodeNetwork
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.gate import Gate
 
 FACTS_INTERVAL_S: Final = 0.5

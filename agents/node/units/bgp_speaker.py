@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     import asyncio
 
     from podwire.agents.metallb.state import SpeakerState
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.stack.kernel import Kernel
 
 

@@ -22,7 +22,7 @@ from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emu
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.shell.options import Arguments
 

@@ -10,13 +10,13 @@ import math
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.units.journal import Entry
+from podwire.agents.node_base.journal import Entry
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.shell.options import Arguments
 

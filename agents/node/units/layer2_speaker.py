@@ -12,10 +12,10 @@ from podwire.emulator.net.faults import SPEAKER
 
 if TYPE_CHECKING:
     from podwire.agents.metallb.state import SpeakerState
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.speaker import Speaker
-    from podwire.agents.node.units.journal import Journal
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.node_base.journal import Journal
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.userland.workloads.context import ContainerContext
 

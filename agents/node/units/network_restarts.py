@@ -11,7 +11,7 @@ import dataclasses
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.supervisor import SupervisorClient

@@ -8,7 +8,7 @@ from podwire.emulator.net.faults import KUBE_PROXY, KUBELET
 from podwire.emulator.userland.shell.processes import Program
 
 if TYPE_CHECKING:
-    from podwire.agents.node.units.unit import Unit
+    from podwire.agents.node_base.unit import Unit
     from podwire.emulator.userland.shell.processes import Processes
 
 # The other daemons are listed by the names of their units.

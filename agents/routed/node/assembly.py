@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.cni.runtime import bridged_pods
-from podwire.agents.node.core.annotations import pod_cidr_annotation
+from podwire.agents.node_base.core.annotations import pod_cidr_annotation
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.agents.pod_network.protocol import Belief
 from podwire.agents.routed.node.daemon import Daemon
@@ -21,7 +21,7 @@ from podwire.emulator.net.faults import ROUTED
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.agents.pod_network.protocol import ProtocolReport
     from podwire.agents.routed.source import Source

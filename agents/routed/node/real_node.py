@@ -21,7 +21,7 @@ from podwire.emulator.net.faults import ROUTED
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine, Misconfiguration
     from podwire.agents.routed.source import Source
     from podwire.emulator.host.role import RoleEnv

@@ -14,7 +14,7 @@ from podwire.emulator.net.graphs.graph import DEFAULT_COST
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.ip.fib import Route

@@ -55,7 +55,7 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
     from podwire.agents.pod_network.node import UserspaceSwitch
     from podwire.agents.pod_network.protocol import Belief, ProtocolReport

@@ -8,7 +8,7 @@ from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.underlay_map import advertised_address
+from podwire.agents.node_base.underlay_map import advertised_address
 from podwire.agents.weave.core.mesh.records import MAX_PEERS
 from podwire.agents.weave.core.node_moves import Place, find_moves
 from podwire.agents.weave.core.peer_list import MAX_UNLISTED
@@ -20,7 +20,7 @@ from podwire.emulator.net.topology import mac_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.node.daemon import MeshDaemon

@@ -16,7 +16,7 @@ from podwire.agents.weave.node.known_nodes import peer_name
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.agents.weave.core.ipam.allocator import Allocator
     from podwire.agents.weave.core.mesh.mesh import Mesh

@@ -13,7 +13,7 @@ from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 if TYPE_CHECKING:
     from collections.abc import Iterator, Set
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.agents.weave.node.known_nodes import KnownNodes

@@ -14,7 +14,7 @@ from podwire.agents.weave.settings import WEAVE
 from podwire.emulator.host.control.wants import session
 
 if TYPE_CHECKING:
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.emulator.host.control.node_state import Session

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.agents.weave.node.http_api import PORT
 from podwire.agents.weave.settings import WEAVE, WEAVE_NPC
 

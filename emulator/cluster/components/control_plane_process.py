@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
     from podwire.agents.apiserver.journal.core.log import Journal
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.apiserver.config import ApiServerConfig
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.cluster.components.control_plane_lock import Holder

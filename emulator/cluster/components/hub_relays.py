@@ -7,7 +7,7 @@ import ssl
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.config import Relay
+from podwire.agents.pod_network.node_config import Relay
 from podwire.emulator.cluster.components.hub_addresses import (
     ALPN,
     api_address,
@@ -18,7 +18,7 @@ from podwire.emulator.net.aio.stack_servers import Via
 from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
 
 

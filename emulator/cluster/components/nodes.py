@@ -11,11 +11,11 @@ import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.config import NodeConfig, Relay
 from podwire.agents.node.daemon import Node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.platform import ProcessPlatform
-from podwire.agents.node.underlay_map import UnderlayEntry, expect
+from podwire.agents.node_base.underlay_map import UnderlayEntry, expect
+from podwire.agents.pod_network.node_config import NodeConfig, Relay
 from podwire.emulator.base.commands import in_terminal
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.faults.stores import FileStore

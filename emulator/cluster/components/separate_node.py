@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.daemon import run_node
-from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.node.uplink import bind_error
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.node_objects import NodeObjects
 from podwire.emulator.cluster.components.nodes import node_config, nodes_of

@@ -7,7 +7,7 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.system_pods.manifests import INSTALLED, SYSTEM_NAMESPACE
+from podwire.agents.node_base.core.system_pod import INSTALLED, SYSTEM_NAMESPACE
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import (
@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.resource import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S
+from podwire.agents.node_base.fault_store import RESPONSE_TIMEOUT_S
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import to_json

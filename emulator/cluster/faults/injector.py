@@ -6,8 +6,13 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final, Protocol, TypeGuard
 
-from podwire.agents.node.core.fault_state import FaultState, faults_message
-from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
+from podwire.agents.node_base.core.fault_state import FaultState, faults_message
+from podwire.agents.node_base.fault_store import (
+    RESPONSE_TIMEOUT_S,
+    broadcast,
+    change_faults,
+    distribute,
+)
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.actions import ACTIONS, RunningMachines
@@ -29,7 +34,7 @@ from podwire.emulator.net.faults import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.agents.node.fault_store import Faults, FaultStore
+    from podwire.agents.node_base.fault_store import Faults, FaultStore
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.targets import ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus

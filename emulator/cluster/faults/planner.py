@@ -53,7 +53,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.agents.node.fault_store import Faults, FaultStore
+    from podwire.agents.node_base.fault_store import Faults, FaultStore
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.replica_numbers import ReplicaNumbers
     from podwire.emulator.cluster.faults.targets import Listings, ListObjects

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from podwire.agents.node.fault_store import Faults
+    from podwire.agents.node_base.fault_store import Faults
     from podwire.emulator.host.control.transport import Connector
 
 _SERVERS: Final = ("etcd", "controlplane")

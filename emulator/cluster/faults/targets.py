@@ -9,7 +9,7 @@ import re
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.core.fault_state import matches
+from podwire.agents.node_base.core.fault_state import matches
 from podwire.emulator.base.commands import advise, suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import abridged, counted

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from podwire.agents.node.core.published import PublishedPort
+    from podwire.agents.node_base.core.published import PublishedPort
     from podwire.emulator.cluster.spec.fields import Fields
 
 
@@ -17,7 +17,7 @@ def read_published(fields: Fields) -> tuple[PublishedPort, ...]:
     fields.declare("ports", type="array", items={"type": "string"})
     if ports == []:
         return ()
-    from podwire.agents.node.core.published import parse_published
+    from podwire.agents.node_base.core.published import parse_published
 
     if not isinstance(ports, list):
         raise UsageError(f"{where}: expected a list, such as [8080:30080]")

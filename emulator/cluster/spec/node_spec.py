@@ -23,7 +23,7 @@ from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.topology import Address
 
 if TYPE_CHECKING:
-    from podwire.agents.node.core.published import PublishedPort
+    from podwire.agents.node_base.core.published import PublishedPort
     from podwire.emulator.cluster.spec.ip_families import NodeSegment
     from podwire.emulator.cluster.spec.zones import Zones
     from podwire.emulator.net.topology import Interface, Role

@@ -17,7 +17,7 @@ from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.core.fault_state import FaultState
+from podwire.agents.node_base.core.fault_state import FaultState
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError

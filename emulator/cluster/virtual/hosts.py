@@ -26,9 +26,9 @@ from podwire.emulator.net.topology import MTU
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine, Iterator
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.startup_barrier import StartupBarrier
-    from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
+    from podwire.agents.node_base.underlay_map import OnChange, UnderlayEntry
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.control.fault_tallies import NodeTallies
     from podwire.emulator.host.control.transport import ControlTransport

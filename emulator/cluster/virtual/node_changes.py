@@ -15,7 +15,7 @@ from podwire.emulator.cluster.virtual.hosts import NodeHost, check_started
 from podwire.emulator.net.faults import SLOW
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.cluster.virtual.hosts import SharedInfrastructure
 

@@ -47,9 +47,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubelet.sandbox import Sandbox
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network, NodeNetwork
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.state.credentials import Credentials
     from podwire.emulator.host.role import RoleEnv

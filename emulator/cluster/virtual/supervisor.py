@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.node.core.fault_state import FaultState
+from podwire.agents.node_base.core.fault_state import FaultState
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.cluster.supervisor.fault_times import FaultTimes
 from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state

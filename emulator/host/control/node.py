@@ -472,7 +472,7 @@ class NodeClient(TypedClient):
     # Faults
 
     async def set_faults(self, message: FaultMessage) -> list[PodReport]:
-        """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
+        """Send faults or reports (``agents/node_base/core/fault_state.py``); return its report."""
         return cast("list[PodReport]", await self._call(NodeMethod.SET_FAULTS, message=message))
 
     async def read_cuts(self) -> None:

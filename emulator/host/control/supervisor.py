@@ -109,7 +109,7 @@ class SupervisorClient(TypedClient):
     # Faults
 
     async def set_faults(self, message: FaultMessage) -> list[PodReport]:
-        """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
+        """Send faults or reports (``agents/node_base/core/fault_state.py``); return its report."""
         return cast(
             "list[PodReport]", await self._call(SupervisorMethod.SET_FAULTS, message=message)
         )

@@ -21,7 +21,7 @@ from podwire.emulator.testing.attached.ledger import Ledger
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.agents.node.fault_store import Faults
+    from podwire.agents.node_base.fault_store import Faults
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.faults import Fault
 

@@ -13,7 +13,7 @@ import itertools
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.node.core.fault_state import matches
+from podwire.agents.node_base.core.fault_state import matches
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.cluster.faults.checks import SERVERS, is_program, is_program_of

@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from podwire.agents.node.peers import Peers
-from podwire.agents.node.underlay_map import UnderlayEntry, socket_of
+from podwire.agents.node_base.underlay_map import UnderlayEntry, socket_of
 from podwire.emulator.net.link import PeerTable
 
 Change = tuple[list[tuple[int, int]], list[int]]

@@ -19,7 +19,7 @@ from podwire.emulator.net.sim.world import World, simulate
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
 
 pytestmark = pytest.mark.slow
 

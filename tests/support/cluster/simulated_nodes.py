@@ -16,7 +16,7 @@ from podwire.agents.flannel.core.lease import (
     format_value,
     format_vxlan_data,
 )
-from podwire.agents.node.underlay_map import PREFIX, UnderlayEntry
+from podwire.agents.node_base.underlay_map import PREFIX, UnderlayEntry
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
 from podwire.etcd.client import EtcdClient, Put
 from tests.support.harness import wait_for

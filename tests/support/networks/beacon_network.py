@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from podwire.agents.cni.runtime import bridged_pods
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import Network, NodeNetwork
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route

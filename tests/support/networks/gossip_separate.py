@@ -11,7 +11,7 @@ from podwire.emulator.cluster.virtual.simulated import start_nodes
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.net.sim.world import World
 

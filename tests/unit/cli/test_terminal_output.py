@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from podwire.agents.node import underlay_map
+from podwire.agents.node_base import underlay_map
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_events import describe_change

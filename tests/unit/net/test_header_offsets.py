@@ -23,6 +23,7 @@ CHECKED = (
     "emulator/userland/shell/commands/net/*.py",
     "emulator/testing/captures.py",
     "agents/node/*.py",
+    "agents/node_base/*.py",
     "agents/node/boundary/stack.py",
     "agents/weave/core/mesh/dataplane.py",
     "agents/weave/core/mesh/oversize.py",

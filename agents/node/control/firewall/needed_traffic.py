@@ -19,9 +19,9 @@ from podwire.emulator.net.steps import RuleOwner
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.control.firewall.dry_run import BlockingRule
     from podwire.agents.node.services import Services
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Blocked
     from podwire.emulator.net.stack.kernel import Kernel
 

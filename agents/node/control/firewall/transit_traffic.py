@@ -14,7 +14,7 @@ from podwire.emulator.net.wire import sleeve, vxlan
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Blocked
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netns import NetNs

@@ -23,7 +23,7 @@ from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
 
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Conversation
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.worker import PodWorker
-    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel

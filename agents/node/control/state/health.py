@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, cast
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
-    from podwire.agents.node.links import Links
     from podwire.agents.node.services import Services
+    from podwire.agents.node_base.links import Links
     from podwire.emulator.host.control.node_state import (
         DaemonFault,
         ImpairedLink,

@@ -19,7 +19,7 @@ from podwire.emulator.net.stack.devices.underlay import Underlay
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
 
-    from podwire.agents.node.links import Links
+    from podwire.agents.node_base.links import Links
     from podwire.agents.pod_network import NodeNetwork
     from podwire.emulator.host.control.walks import View
     from podwire.emulator.net.stack.ip.fib import Route

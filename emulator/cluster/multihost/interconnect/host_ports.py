@@ -1,6 +1,6 @@
 """Reports to all machines which ports each node has opened for programs on the host.
 
-A node lists them in a file (``agents/node/boundary/port_list.py``), which outlives a restart of the
+A node lists them in a file (``agents/node_base/port_list.py``), which outlives a restart of the
 interconnect.  Each interconnect sends its nodes' lists to the first machine, which passes them on.
 """
 
@@ -11,7 +11,7 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.agents.node.boundary.port_list import KEYS, PORTS
+from podwire.agents.node_base.port_list import KEYS, PORTS
 from podwire.emulator.cluster.multihost.interconnect.core.services import parse_ports
 
 if TYPE_CHECKING:

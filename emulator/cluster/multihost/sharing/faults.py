@@ -12,8 +12,8 @@ import json
 import time
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.core.fault_state import faults_message
-from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, distribute, send_to
+from podwire.agents.node_base.core.fault_state import faults_message
+from podwire.agents.node_base.fault_store import RESPONSE_TIMEOUT_S, distribute, send_to
 from podwire.emulator.base.control_methods import SharingMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable
 
-    from podwire.agents.node.fault_store import Faults
+    from podwire.agents.node_base.fault_store import Faults
     from podwire.emulator.cluster.multihost.sharing.peers import Peers
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from podwire.agents.gossip.node.known_nodes import Directory, KnownNodes
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 
 
 def entry(name: str, ip: str) -> UnderlayEntry:

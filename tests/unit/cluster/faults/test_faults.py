@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
+from podwire.agents.node_base.core.fault_state import (
+    FaultState,
+    Member,
+    Report,
+    faults_message,
+    matches,
+)
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
@@ -288,7 +294,7 @@ async def test_nothing_is_stored_for_nodes_of_an_earlier_release(
     async def reject(*args: Any, **options: Any) -> None:
         raise UsageError("restart it")
 
-    for module in ("agents.node.fault_store", "emulator.cluster.faults.injector"):
+    for module in ("agents.node_base.fault_store", "emulator.cluster.faults.injector"):
         monkeypatch.setattr(f"podwire.{module}.broadcast", reject)
     cluster = injector()
     with pytest.raises(UsageError, match="restart it"):

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.agents.node.fault_store import change_faults
+from podwire.agents.node_base.fault_store import change_faults
 from podwire.emulator.base.control_methods import SharingMethod
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.env import client_environment

@@ -10,7 +10,7 @@ from podwire.agents.calico.resources import gojson
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
 from podwire.agents.calico.store.datastore import decode_change
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.status import StatusError
 

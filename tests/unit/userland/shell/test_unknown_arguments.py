@@ -19,7 +19,7 @@ from podwire.agents.cni.hostlocal_command import host_local_command
 from podwire.agents.gossip.node.command import SERF
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.units.commands import unit_commands
-from podwire.agents.node.units.unit import Unit
+from podwire.agents.node_base.unit import Unit
 from podwire.agents.weave.node.command import weave_command
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.eras import ERAS

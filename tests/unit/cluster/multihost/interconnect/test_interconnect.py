@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from podwire.agents.node.boundary.port_list import PORTS, PortList
+from podwire.agents.node_base.port_list import PORTS, PortList
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.nodes import node_configs
 from podwire.emulator.cluster.multihost.interconnect import component, host_ports, stand_ins

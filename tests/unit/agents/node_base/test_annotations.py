@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import json
 
-from podwire.agents.node.core.annotations import LINKS, MAX_LINKS, POD_SUBNETS, network_annotations
+from podwire.agents.node_base.core.annotations import (
+    LINKS,
+    MAX_LINKS,
+    POD_SUBNETS,
+    network_annotations,
+)
 from podwire.emulator.net.faults import Impairment
 
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.node import underlay_map
-from podwire.agents.node.underlay_map import PREFIX, UnderlayEntry, UnderlayMap
+from podwire.agents.node_base import underlay_map
+from podwire.agents.node_base.underlay_map import PREFIX, UnderlayEntry, UnderlayMap
 from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import Code, EtcdClient, EtcdError
 from tests.support.etcd.etcd_servers import memory_etcd

@@ -7,7 +7,7 @@ import contextlib
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Final, Protocol
 
-from podwire.agents.node.core.fault_state import faults_message
+from podwire.agents.node_base.core.fault_state import faults_message
 from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.node import NodeClient

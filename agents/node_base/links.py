@@ -3,47 +3,57 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.base.sharing import shared_by_cluster
-from podwire.emulator.net.addr import IP_MAX, format_ip, parse_address
-from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
+from podwire.emulator.net.addr import IP_MAX, format_ip
 from podwire.emulator.net.faults import impairments, machine
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
-    from podwire.agents.node.boundary.stack import BoundaryStack
-    from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.faults import Impairment, LinkFault
     from podwire.emulator.net.stack.devices.underlay import Underlay
     from podwire.emulator.net.topology import Topology
+
+
+class Boundary(Protocol):
+    """The network stack through which a node reaches the machines without a kernel."""
+
+    device: Underlay
+    own_addresses: tuple[int, ...]
 
 
 class Links:
     """The links between a node and all other machines."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, boundary: BoundaryStack
+        self,
+        own: str,
+        own_ip: int,
+        topology: Topology,
+        servers: Collection[str],
+        env: RoleEnv,
+        eth0: Underlay,
+        boundary: Boundary,
     ) -> None:
-        self._own = config.name
-        self._own_ip = config.ip
+        self._own = own
+        self._own_ip = own_ip
         # The API server and etcd have no names in DNS: a pod must not take them for its Services.
-        self._servers = {relay.name for relay in config.relays}
-        self._planned = config.topology.by_name
+        self._servers = servers
+        self._planned = topology.by_name
         self._env = env
         self._eth0 = eth0
         self._boundary = boundary
         # The gateway represents everything outside the cluster.
-        owners = config.topology.by_address.items()
+        owners = topology.by_address.items()
         names = tuple((ip, each.name) for ip, each in owners if each.kind != "gateway")
         self._machines, self._machines6 = _planned_names(names)
         # The latest address of each added node: it may have been in another rack before.
-        self._added: dict[str, int] | None = {} if config.topology.is_routed else None
+        self._added: dict[str, int] | None = {} if topology.is_routed else None
         self._faults: tuple[LinkFault, ...] = ()
         # In a routed cluster: the machines of further addresses, such as pods', that faults name.
         self.reported: Mapping[int, str] = {}
@@ -224,22 +234,3 @@ def _by_family(names: Collection[tuple[int, str]]) -> tuple[Mapping[int, str], M
 
 # Nodes share these tables, so a change must replace them.
 _planned_names: Final = shared_by_cluster(_by_family)
-
-
-def server_network(config: NodeConfig, network: StackNetwork, links: Links) -> ServerNetwork:
-    """The network for clients of the API server and etcd."""
-    servers = [
-        Server(each.host, each.host_port, format_ip(each.ip), each.port, each.socket, each.via)
-        for each in config.relays
-    ]
-    # Until the user configures the routers without BGP, nodes could not start through them.
-    routers = config.topology.of_kind("router") if config.topology.is_routed else ()
-    has_routes = bool(routers) and all(each.speaks_bgp for each in routers)
-    in_fabric = {format_ip(each.ip) for each in config.shared_relays} if has_routes else ()
-    return ServerNetwork(
-        network,
-        servers,
-        lambda ip: (
-            config.emulates_control or ip in in_fabric or links.are_impaired(parse_address(ip))
-        ),
-    )

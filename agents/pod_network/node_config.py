@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubeproxy.core.model import Mode
-    from podwire.agents.node.core.published import PublishedPort
-    from podwire.agents.node.fault_store import FaultStore
-    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node_base.core.published import PublishedPort
+    from podwire.agents.node_base.fault_store import FaultStore
+    from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.eras import Era
     from podwire.emulator.kube.client.config import KubeConfig

@@ -6,7 +6,7 @@ import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.units.journal import CopyingLog, Journal
+from podwire.agents.node_base.journal import CopyingLog, Journal
 from podwire.emulator.host.gate import Gate
 from podwire.emulator.net.faults import CRASH, SLOW, STOP
 

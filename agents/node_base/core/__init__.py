@@ -1,0 +1,1 @@
+"""The pure logic that nodes and pod networks share, without I/O."""
