@@ -100,7 +100,8 @@ class Machines:
             disposal = retention.disposal(end, was_up=supervisor.was_up)
         if disposal is not Disposal.KEEP:
             if self._follower is None:
-                await end_members(supervisor.plan, keep=disposal is Disposal.RENAME)
+                keep = disposal is Disposal.RENAME
+                await end_members(supervisor.plan, self.sharing.peers, self._log, keep=keep)
             else:
                 await self._follower.leave()
         for task in self._tasks:

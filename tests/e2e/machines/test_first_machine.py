@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import subprocess
 import sys
@@ -30,6 +31,12 @@ for path, body in (
     ("enable", dict()),
 ):
     urllib.request.urlopen("http://127.0.0.1:2379/v3/auth/" + path, json.dumps(body).encode())
+"""
+PRINT_INTERCONNECT_PID = """
+import pathlib, socket, struct, sys
+client = socket.socket(socket.AF_UNIX)
+client.connect(str(pathlib.Path(sys.argv[1]).with_stem("gateway")))
+print(*struct.unpack("i", client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4)))
 """
 
 
@@ -156,13 +163,23 @@ def test_only_the_first_machine_reaches_an_external_etcd() -> None:
                 a.kill()
 
 
-def resume_and_interrupt(host: Host, *words: str) -> None:
-    """Stop a machine, resume it in the foreground with a subcommand, and press Ctrl-C."""
+@contextlib.contextmanager
+def resumed_and_interrupted(host: Host, *words: str) -> Iterator[None]:
+    """Stop a machine, resume it in the foreground with a subcommand, and press Ctrl-C.
+
+    The block runs while the machine stops.
+    """
     host.podwire("stop")
     with host.spawn([sys.executable, "-m", "podwire", *words], stdout=subprocess.PIPE) as process:
         assert "another name" in next(line for line in process.stdout if "Ctrl-C" in line)
         host.run(["sh", "-c", f"kill -INT {host.status()['supervisor']['pid']}"])
+        yield
         assert "podwire start --name podwire-old " in process.stdout.read()
+
+
+def interconnect_pid(host: Host) -> int:
+    control = machines(host)[host.hostname]["control"]
+    return int(host.run([sys.executable, "-c", PRINT_INTERCONNECT_PID, control]).out)
 
 
 def test_ctrl_c_keeps_the_parts_of_a_resumed_cluster() -> None:
@@ -171,7 +188,12 @@ def test_ctrl_c_keeps_the_parts_of_a_resumed_cluster() -> None:
         a.env["PODWIRE_TOKEN"] = TOKEN
         up(a, "--nodes", "1")
         assert join(b, a, "--nodes", "1").code == 0
-        resume_and_interrupt(a, "up", "--listen", a.ip, "--nodes", "1", "--no-dns")
+        # Members dial every few seconds, so Ctrl-C can come before b has reconnected.
+        interconnect, log = interconnect_pid(b), a.disk / "podwire/logs/supervisor.log"
+        b.run(["sh", "-c", f"kill -STOP {interconnect}"])
+        with resumed_and_interrupted(a, "up", "--listen", a.ip, "--nodes", "1", "--no-dns"):
+            wait_for("a to wait for b", lambda: "waiting for machine b" in log.read_text())
+            b.run(["sh", "-c", f"kill -CONT {interconnect}"])
         wait_for("b to stop", lambda: "resumes it" in b.podwire("status", check=False).err)
         a.podwire("up", "--detach", "--listen", f"{a.ip}:7444", "--nodes", "0")
         a.podwire("start", "--name", "podwire-old")
@@ -186,7 +208,8 @@ def test_ctrl_c_keeps_the_part_of_a_resumed_member() -> None:
         a.env["PODWIRE_TOKEN"] = TOKEN
         up(a, "--nodes", "0")
         assert join(b, a, "--nodes", "1").code == 0
-        resume_and_interrupt(b, "machines", "join", a.ip)
+        with resumed_and_interrupted(b, "machines", "join", a.ip):
+            pass
         b.podwire("start", "--name", "podwire-old")
         b.env["KUBECONFIG"] = b.podwire("kubeconfig", "--name", "podwire-old").out.strip()
         assert nodes_of(b, "b") == ["node-0"]

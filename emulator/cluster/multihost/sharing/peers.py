@@ -49,6 +49,7 @@ class Peers:
         self.down: frozenset[str] = frozenset()
         # The machines of the roster that have had a route since this supervisor started.
         self.seen: set[str] = set()
+        self._reported = asyncio.Event()
 
     @property
     def roster(self) -> Roster:
@@ -92,6 +93,12 @@ class Peers:
                         self.set_links(links)
             await asyncio.sleep(RETRY_S)
 
+    async def until_seen(self, machine: str) -> None:
+        """Wait until a machine has had a route."""
+        while machine not in self.seen:
+            self._reported.clear()
+            await self._reported.wait()
+
     async def release(self) -> None:
         """Let the interconnect carry this machine's packets again."""
         with contextlib.suppress(PodwireError, OSError):
@@ -110,6 +117,7 @@ class Peers:
         self._received_at = time.monotonic()
         down = frozenset(link["machine"] for link in links if link["route"] == "down")
         self.seen = {name for name in self.links if name in self.seen or name not in down}
+        self._reported.set()
         if down != self.down:
             self.down = down
             self._on_change()
