@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 class _MovedModules:
-    """Finds a module of an earlier release, after all other finders have failed."""
+    """Finds a module of a release before 0.7.0, after all other finders have failed."""
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:

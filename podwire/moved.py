@@ -1,4 +1,4 @@
-"""Modules and packages that have moved since release 0.2.0; ``old_names.py`` follows them."""
+"""Modules and packages that had other names before 0.7.0; ``old_names.py`` follows them."""
 
 from typing import Final
 

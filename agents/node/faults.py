@@ -181,7 +181,7 @@ class NodeFaults:
         self.followers.notify()
 
     async def read_cuts(self, call: Call) -> None:
-        """Apply the stored faults, for clients of earlier releases."""
+        """Apply the stored faults, for clients of releases before 0.3.0."""
         await self.join()
 
     def tallies(self, watch: bool = False) -> NodeTallies:

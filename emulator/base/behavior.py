@@ -28,10 +28,10 @@ class Behavior(NamedTuple):
 CURRENT: Final = Behavior()
 # The first format of replay files in which each correction is on by default.
 FIRST_FORMATS: Final = {
-    "callback_jitter": 5,
-    "portable_order": 6,
-    "linux_sockets": 7,
-    "exact_faults": 8,
+    "callback_jitter": 5,  # off before 0.5.0
+    "portable_order": 6,  # off before 0.6.0
+    "linux_sockets": 7,  # off before 0.6.0
+    "exact_faults": 8,  # off before 0.7.0
 }
 
 

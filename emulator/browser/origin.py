@@ -10,7 +10,7 @@ from typing import Final
 from podwire.emulator.base.behavior import CURRENT, Behavior
 from podwire.emulator.browser.core.input_log import Origin, hash_of_lesson
 
-_BEFORE_EXACT_FAULTS: Final = re.compile(r"0\.[0-6]\.")
+_BEFORE_EXACT_FAULTS: Final = re.compile(r"0\.[0-6]\.")  # releases before 0.7.0
 
 
 def current_origin(*, lesson: str = "", source: str = "", network: str = "", seed: int) -> Origin:

@@ -77,7 +77,7 @@ class _Reader:
             async with self._slots, asyncio.timeout(self._timeout_s), client as node:
                 sent_at = self._time()
                 journal = await node.journal()
-        except OutdatedNodeError:
+        except OutdatedNodeError:  # releases before 0.4.0
             self._missing[name] = "a machine of an earlier release records none"
             return
         except (PodwireError, OSError) as error:

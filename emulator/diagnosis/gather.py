@@ -251,7 +251,7 @@ def _split_states(
     all_states = dict(states)
     for component in status.get("stopped", ()):
         all_states[component["name"]] = why_down(component)
-    # The etcd of an earlier release has no heartbeat, and some pod networks no session with it.
+    # The etcd of a release before 0.5.0 has no heartbeat, and some pod networks no session with it.
     if not status["etcd"].get("responding", True) and not status["etcd"]["pid"]:
         all_states["etcd"] = "its process is frozen or busy"
     nodes, silent = {}, {}

@@ -68,7 +68,7 @@ def identity(pid: int) -> str:
 
 def has_identity(pid: int, stored: str) -> bool:
     """Return whether a process is the one for which ``identity`` returned ``stored``."""
-    # On macOS, versions up to 0.6.0 stored the whole seconds of the start time too.
+    # On macOS, releases before 0.7.0 stored the whole seconds of the start time too.
     if found := re.fullmatch(r"(\d+) (\d+\.\d+)", stored):
         stored = f"{found[1]} {_fraction_of(float(found[2]))}"
     return bool(stored) and stored == identity(pid)

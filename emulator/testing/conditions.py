@@ -21,7 +21,7 @@ DETAILS: Final = ("reason", "message")
 
 
 class UnreachableError(PodwireError, TimeoutError):
-    """An object can no longer meet a condition; earlier releases reported that as a timeout."""
+    """An object can no longer meet a condition; releases before 0.3.0 raised a timeout for that."""
 
 
 def parse_condition(text: str) -> Condition:

@@ -86,7 +86,7 @@ class InjectedFault:
     def _counts(self) -> tuple[int, int]:
         if self._is_active:
             self._add(_read_blocking(self._machines))
-        if outdated := self._ledger.latest.outdated:
+        if outdated := self._ledger.latest.outdated:  # nodes before 0.7.0
             raise PodwireError(
                 f"the count is unknown, because an earlier release runs {', '.join(outdated)}; "
                 f"{how_to_restart()}"

@@ -1,7 +1,7 @@
 """Maintains the default ServiceCIDR, and an IPAddress for each cluster IP.
 
 A new Service and its IPAddress are written in one transaction.  Other changes follow the Service's
-write; ``repair`` completes interrupted ones and adds the objects that earlier releases lacked.
+write; ``repair`` completes interrupted ones and adds the objects that releases before 0.3.0 lacked.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class ClusterPolicies:
             return
         self.converted.pop((kind.kind, name_of(new or old or {})), None)
         if new is not None:
-            # Earlier releases stored these objects without validating them.
+            # Releases before 0.3.0 stored these objects without validating them.
             invalid = [f"this policy has no effect: {each}" for each in errors(new)]
             if not invalid:
                 self.converted[kind.kind, name_of(new)] = global_policy(new)

@@ -5,8 +5,8 @@ that started first keeps it, and the other takes another and moves its pods.  Al
 rule, so they agree before the other has a new subnet.
 
 The name that comes first wins a tie, and also if any claimant lacks the tag ``podwire:since``,
-because that is the only rule of earlier releases.  The nodes that a cluster starts with have no
-such tag until a node with one contests their subnet; they then advertise 0 before they decide.
+because that is the only rule of releases before 0.5.0.  The nodes that a cluster starts with have
+no such tag until a node with one contests their subnet; they then advertise 0 before they decide.
 
 A suspected node keeps its routes; those of a node that failed or left are removed.  If the direct
 link to a node is avoided, its pods are reached through the first relay of its path.

@@ -74,7 +74,7 @@ def shown_tags(meta: bytes) -> dict[str, str]:
 
 
 def lacks_only_links(meta: bytes, planned: bytes) -> bool:
-    """True if ``meta`` is what a node of an earlier release has in place of a ``planned`` one."""
+    """True if ``meta`` is what a node before 0.4.0 has in place of a ``planned`` one."""
     if len(meta) >= len(planned) or not NodeTags.are_in(planned):
         return False
     tags = parse_tags(planned)
@@ -144,7 +144,7 @@ def _parse_node(meta: bytes) -> NodeTags | None:
                 raise UsageError(f"{name}: {tags[name]!r} is not IPv6")
         ip6 = parse_address(tags["addr6"]) if "addr6" in tags else 0
         pods6 = Prefix.parse_any(tags["podcidr6"]) if "podcidr6" in tags else None
-        # On a node of an earlier release, this can be a user's tag.
+        # On a node of a release before 0.5.0, this can be a user's tag.
         since_ms = int(tags[SINCE]) if tags.get(SINCE, "").isdecimal() else None
         return NodeTags(ip, pods, vxlan_port, carrier_port, ip6, pods6, since_ms)
     except UsageError as error:

@@ -140,7 +140,7 @@ class Adoption:
             self._last_read, self._stored = read, self._with_text(read)
             self.settings = self._adopted()
             self.plan = replace(self._plan(), sockets=self.plan.sockets)
-        # The control planes of earlier releases store no settings.
+        # The control planes of releases before 0.5.0 store no settings.
         plane = self._stored or running
         return "" if plane is None else self.settings.contradiction(plane)
 

@@ -89,7 +89,7 @@ def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
 def _shared_topology(fields: dict[str, Any] | None) -> dict[str, Any] | None:
     """Print the warning about unused measurements, and remove it from the topology's text.
 
-    Components compare these texts, also with those of earlier releases, which have no such comment.
+    Components compare these texts, also with those from before 0.7.0, which have no such comment.
     """
     if fields is None or not isinstance(fields.get("text"), str):
         return fields

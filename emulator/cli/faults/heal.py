@@ -75,7 +75,7 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
         if not await _heal_leftovers(status):
             print("; ".join(["nothing to heal", *lost_machines(status)]))
         return 0
-    # The replay of an earlier release's browser session must print what it has recorded.
+    # The replay of a browser session from before 0.7.0 must print what it has recorded.
     shows_counts = behavior_of(asyncio.get_running_loop()).exact_faults
     # A count ends with its fault.
     counts = await fault_counts(status, cluster.transport, faults)

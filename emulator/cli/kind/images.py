@@ -40,7 +40,7 @@ def destination(cluster: Path, nodes: Sequence[str] = ()) -> Destination:
         return Destination(obstacle=obstacle)
     record = read_record(cluster)
     if record is None or (spec := record.request.spec()).image_source != "kind":
-        if nodes:
+        if nodes:  # a cluster from before 0.3.0
             warn(
                 "--nodes: not emulated in a cluster of an earlier version: all nodes get the images"
             )

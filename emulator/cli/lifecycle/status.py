@@ -274,7 +274,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
 
 
 def _control_plane(entry: ComponentStatus) -> Iterator[str]:
-    """Name the kind of control plane, unless an earlier release runs it."""
+    """Name the kind of control plane, unless a release before 0.4.0 runs it."""
     if "kind" in entry:
         source = f" from {entry['kubernetes']}" if "kubernetes" in entry else ""
         yield f"control plane: {entry['kind']}, Kubernetes {entry['version']}{source}"

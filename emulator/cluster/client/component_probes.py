@@ -51,7 +51,7 @@ async def probe(name: str, switch: Path, control: Path | None, timeout_s: float)
         response = await _request(switch, control, timeout_s)
         seen = files.observe()
         if seen and not seen.is_alive and response:
-            seen = None  # an earlier release runs the component now
+            seen = None  # a release before 0.5.0 runs the component now
         outage = outage_of(name, seen) if seen else None
 
     entry: dict[str, Any] = {"name": name, **_DEFAULTS}
@@ -70,7 +70,7 @@ async def probe(name: str, switch: Path, control: Path | None, timeout_s: float)
 
 
 def _outage_without_record(name: str, switch: Path) -> Outage | None:
-    """Return the outage of a component of an earlier release, from what it has left behind."""
+    """Return the outage of a component of a release before 0.5.0, from what it has left behind."""
     if not switch.exists():
         return None
     return ended(name, "stopped" if switch.is_file() else "killed", None)

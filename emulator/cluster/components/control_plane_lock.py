@@ -63,7 +63,7 @@ class Holder:
     has_left: bool = False
     # The version of a real control plane; "" for the built-in one.
     kubernetes: str = ""
-    # The options for the pod network of a separately started control plane; 0.4.0 stored none.
+    # The options for the pod network of a separately started control plane; none before 0.5.0.
     network: str = field(default="", compare=False)
 
     def encode(self) -> bytes:

@@ -29,7 +29,7 @@ READ_TIMEOUT_S: Final = 1.0
 class FaultCount(NamedTuple):
     """The packets that a link fault has matched: the user's, and the cluster's own.
 
-    Both are None if a node runs an earlier release, which does not count.  The packets of the
+    Both are None if a node runs a release before 0.7.0, which does not count.  The packets of the
     ``silent`` machines, which have failed or did not respond, may be missing.
     """
 

@@ -19,8 +19,8 @@ from podwire.etcd.core.access import EtcdAccess
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
-# That of a cluster with a real control plane.  Earlier releases reject it, instead of opening its
-# data with their built-in control plane.
+# That of a cluster with a real control plane.  Releases before 0.4.0 reject it, instead of opening
+# its data with their built-in control plane.
 REAL_FORMAT: Final = 2
 
 
@@ -48,7 +48,7 @@ class Record(NamedTuple):
         asked = self.request._replace(name=None)._asdict()
         options = {name: value for name, value in asked.items() if value != DEFAULTS[name]}
         if self.request.kubernetes == "" and "kubernetes" not in (self.request.text or ""):
-            # It overrides nothing, and earlier releases cannot read a record that has it.
+            # It overrides nothing, and releases before 0.4.0 cannot read a record that has it.
             del options["kubernetes"]
         if "etcd_access" in options:
             options["etcd_access"] = dataclasses.asdict(self.request.etcd_access)

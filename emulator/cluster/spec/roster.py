@@ -54,7 +54,7 @@ class Member:
 
 
 def _without_unused_ipv6(fields: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Earlier releases reject unknown fields in a stored roster."""
+    """Releases before 0.3.0 reject unknown fields in a stored roster."""
     return {name: value for name, value in fields if value or name not in ("ip6", "gateway6")}
 
 

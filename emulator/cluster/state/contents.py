@@ -46,7 +46,7 @@ SHARED_FAULTS: Final = "faults.json"
 REJECTION: Final = "rejection"
 # What identifies the control plane in the lock of an external etcd.
 LOCK_ID: Final = "lock-id"
-# The journal of changes.  It is among the logs, which earlier releases remove with the cluster.
+# The journal of changes.  It is among the logs so that releases before 0.4.0 remove it too.
 JOURNAL: Final = "logs/changes.journal"
 # What ``podwire list`` shows if the pod network is a file; among the logs for the same reason.
 SUMMARY: Final = "logs/summary.json"

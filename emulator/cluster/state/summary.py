@@ -41,7 +41,7 @@ def read_summary(directory: Path, request: Request) -> Summary:
     try:
         summary = Summary(**json.loads((directory / SUMMARY).read_bytes()))
     except (OSError, ValueError, TypeError):
-        # Earlier releases stored none.  Unlike clients and routers, nodes have CNI files.
+        # Releases before 0.6.0 stored none.  Unlike clients and routers, nodes have CNI files.
         nodes = [*directory.glob("nodes/*/etc/cni")]
         summary = Summary(len(nodes), os.path.basename(request.network))
     return summary._replace(nodes=len(request.changed_nodes) or summary.nodes)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _PARAMETERS: Final = Condition._fields[: Condition._fields.index("fields")]
 COLUMNS: Final = (*_PARAMETERS, "seed", "links", *METRICS)
-# The files of Podwire 0.5.0 and earlier lack these.  They follow all columns of those files,
+# The files of releases before 0.6.0 lack these.  They follow all columns of those files,
 # which scripts may read by position.
 _LATER_COLUMNS: Final = ("round_trip_ms", "latency_stretch")
 # A column for each field of ``network`` follows these.

@@ -42,9 +42,9 @@ class ContainerActivity(TypedDict):
     # Of the run that has exited, or else of the current one; "" if that has printed nothing.
     last_line: str
     last_line_age_s: float
-    # Of any output, also an indented or unfinished line; nodes of 0.5.0 do not report it.
+    # Of any output, also an indented or unfinished line; nodes before 0.6.0 do not report it.
     output_age_s: NotRequired[float]
-    # The start of the output after the last newline; also missing in 0.5.0.
+    # The start of the output after the last newline; also missing before 0.6.0.
     unfinished_line: NotRequired[str]
     # The pod's listeners when a probe last killed the container, if one has.
     last_listeners: NotRequired[list[Listener]]

@@ -166,8 +166,8 @@ class NodeClient(TypedClient):
         kube-proxy's ports, and all but 32 healthy sessions of each protocol.  ``lean`` leaves out
         what only the map and traces read: the sessions that are up, the forwarding entries, and the
         neighbors of VXLAN devices.  ``history`` adds the recent drops and changes.  Nodes of
-        earlier releases ignore these two, and ``journal``, with which the daemons' mistakes name
-        the changes of objects that made them.
+        releases before 0.4.0 ignore these two, and ``journal``, with which the daemons' mistakes
+        name the changes of objects that made them.
         """
         state = await self._call_recent(
             NodeMethod.INSPECT, brief=brief, lean=lean, history=history, journal=journal
@@ -179,7 +179,7 @@ class NodeClient(TypedClient):
     ) -> list[list[Reason]]:
         """Return for each question the decisions of the node's daemons that explain it.
 
-        They look for causes in ``journal`` first; nodes of earlier releases ignore it.
+        They look for causes in ``journal`` first; nodes of releases before 0.4.0 ignore it.
         """
         listed = [*map(list, questions)]
         answers = await self._call_recent(NodeMethod.REASONS, questions=listed, journal=journal)
@@ -298,7 +298,7 @@ class NodeClient(TypedClient):
         while rest := list(probes[len(steps) :]):
             found = await self._call_recent(NodeMethod.TRACE_COLLECT_ALL, probes=rest, grouped=True)
             for trace in found:
-                # The nodes of earlier releases ignore ``grouped``.
+                # The nodes of releases before 0.6.0 ignore ``grouped``.
                 is_grouped = bool(trace) and not isinstance(trace[0], dict)
                 steps.append(cast("list[Step]", ungrouped(trace) if is_grouped else trace))
         return steps
@@ -354,7 +354,7 @@ class NodeClient(TypedClient):
     async def probe_backends(self, address: str, port: int, urls: list[Url]) -> Backends | None:
         """Ask the Ingress controller at an address where it would send requests.
 
-        Returns None if there is none, or if the node runs an earlier release.
+        Returns None if there is none, or if the node runs a release before 0.3.0.
         """
         try:
             found = await self._call_recent(

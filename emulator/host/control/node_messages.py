@@ -119,7 +119,7 @@ class CaptureChunk(TypedDict):
     dropped: int
     # In the first chunk: a description of the interface.
     listening: NotRequired[str]
-    # With it, except from earlier releases: the UDP ports of the namespace's VXLAN devices.
+    # With it, except from releases before 0.6.0: the UDP ports of the namespace's VXLAN devices.
     vtep_ports: NotRequired[list[int]]
     # In the first chunk of a NIC: the emulated port whose packets it sends as real VXLAN.
     vxlan_port: NotRequired[int]
@@ -255,7 +255,7 @@ class Step(TypedDict):
     # Whether a bridge sent the frame to all of its ports; ``device`` is the port of its addressee,
     # or the bridge if that is not on this machine.
     floods: bool
-    # Whether this is such a frame's copy for another port.  Earlier releases do not report it.
+    # Whether this is such a frame's copy for another port.  Releases before 0.4.0 do not report it.
     is_copy: NotRequired[bool]
 
 

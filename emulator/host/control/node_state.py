@@ -136,7 +136,7 @@ class NamespaceState(TypedDict):
     fdb: list[ForwardingEntry]
     # Including those of real programs, whose ``v6only`` is unknown.
     listeners: list[Listener]
-    # Nodes of 0.4.0 report real programs here instead, and only in a cluster with IPv6.
+    # Nodes before 0.5.0 report real programs here instead, and only in a cluster with IPv6.
     real_listeners: NotRequired[list[Listener]]
     # Whether it is a pod with rules that can send connections to another port, as for a sidecar.
     redirects: bool

@@ -51,7 +51,7 @@ class SharingClient(TypedClient):
     async def deadline(self) -> float:
         """Return the time by which a change must arrive, on the supervisor's monotonic clock.
 
-        Raises TimeoutError.  Earlier releases have no deadlines.
+        Raises TimeoutError.  Releases before 0.3.0 have no deadlines.
         """
         started_at = time.monotonic()
         self.outcome = "; nothing was changed"

@@ -279,7 +279,7 @@ class ImageStore:
         part.replace(final)
         for each in self._records():
             if each.path != final and each.has_name(image.reference):
-                each.path.unlink()  # the same name in the spelling of an earlier release
+                each.path.unlink()  # the same name in the spelling of a release before 0.3.0
 
     def _keep_second_spellings(self) -> None:
         """Store an image that has lost its name (see ``_by_name``) under its digest."""
@@ -356,8 +356,8 @@ class ImageStore:
 def _by_name(records: Sequence[_Record]) -> dict[Path, StoredImage]:
     """Return the images of some records, each under a different name.
 
-    An earlier release may have stored two images under two spellings of a name.  The one with the
-    normalized spelling keeps the name; the other is known by its digest.
+    A release before 0.3.0 may have stored two images under two spellings of a name.  The one with
+    the normalized spelling keeps the name; the other is known by its digest.
     """
     found: dict[Reference, tuple[Path, StoredImage]] = {}
     readable = [(path, image) for path, _, image in records if image is not None]

@@ -108,10 +108,10 @@ def _checksum(message: str) -> int:
 
 
 def _from_earlier_release(condition: Mapping[str, Any]) -> Announcement:
-    """Derive the facts from a condition of release 0.3.0 or earlier, which wrote no annotation.
+    """Derive the facts from a condition of a release before 0.4.0, which wrote no annotation.
 
     Such a condition is read until a resumed control plane has annotated the Service, and for as
-    long as the first of many machines runs an earlier release.  The phrases are those of the
+    long as the first of many machines runs a release before 0.4.0.  The phrases are those of the
     releases, and must not follow changes of today's messages.
     """
     message = condition.get("message", "")

@@ -1,7 +1,7 @@
 """Parses a lesson's text: CommonMark with tables, without HTML (pure).
 
-Lessons of earlier releases are plain text, so the parser differs from CommonMark where that would
-remove characters from such a text, or join its indented commands to a paragraph.
+Lessons of releases before 0.4.0 are plain text, so the parser differs from CommonMark where that
+would remove characters from such a text, or join its indented commands to a paragraph.
 """
 
 from __future__ import annotations

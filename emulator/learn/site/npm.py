@@ -33,7 +33,7 @@ class Pin(NamedTuple):
     """A package's version, and the hash that ``npm view NAME@VERSION dist.integrity`` prints.
 
     ``unpacked`` is its ``directory_digest``.  With it, a cache needs no archive to be verified, and
-    those of Podwire 0.3.0 have none.
+    those of releases before 0.4.0 have none.
     """
 
     version: str

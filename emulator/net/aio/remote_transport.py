@@ -87,7 +87,7 @@ class RemoteTransport(LinkedSocket, asyncio.Transport):
         self._flush()
 
     def keep_alive(self, idle_s: float, interval_s: float, count: int) -> None:
-        """Set the only option that the node of an earlier release has."""
+        """Set the only option that the node of a release before 0.6.0 has."""
         self._send(frame(Kind.KEEPALIVE, [idle_s, interval_s, count]))
 
     def _send(self, *parts: bytes | memoryview) -> None:

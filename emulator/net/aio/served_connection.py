@@ -121,7 +121,7 @@ class ServedConnection(asyncio.Protocol):
             self._draining = asyncio.create_task(self._drain(self._writer), name="sockets.drain")
 
     async def _drain(self, writer: asyncio.StreamWriter) -> None:
-        """Wait for a program of an earlier release, which gives no credit."""
+        """Wait for a program of a release before 0.6.0, which gives no credit."""
         with contextlib.suppress(ConnectionError):
             await writer.drain()
             self._sent, self._draining = 0, None

@@ -73,7 +73,7 @@ async def attachable_status(name: str) -> ClusterStatus:
     for machine in status.get("machines", ()):
         from podwire.emulator.cluster.multihost.link.protocol import version
 
-        # The supervisors of earlier releases would pass faults on without their owners.
+        # The supervisors of releases before 0.5.0 would pass faults on without their owners.
         if machine["release"] != version() and not machine["lost"]:
             raise UsageError(
                 f"cannot attach to cluster {name!r}: machine {machine['name']} runs Podwire "

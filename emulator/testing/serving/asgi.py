@@ -200,7 +200,7 @@ class _Exchange:
             content = self._request.content
             with contextlib.suppress(OSError):
                 data = await content.read(READ_BYTES)
-                # Programs written for earlier releases expect an empty last message.
+                # Programs written for releases before 0.3.0 expect an empty last message.
                 self._has_read_body = not data
                 return {"type": "http.request", "body": data, "more_body": bool(data)}
         await self._ended.wait()

@@ -58,12 +58,12 @@ class ThreadedLoop(SimLoop):
 
     @property
     def portable_order(self) -> bool:
-        """This field of ``behavior``, under the name that tests of 0.6.0 read."""
+        """This field of ``behavior``, under the name that tests read before 0.7.0."""
         return self.behavior.portable_order
 
     @property
     def linux_sockets(self) -> bool:
-        """This field of ``behavior``, under the name that tests of 0.6.0 read."""
+        """This field of ``behavior``, under the name that tests read before 0.7.0."""
         return self.behavior.linux_sockets
 
     def uses_portable_order(self) -> bool:

@@ -96,7 +96,7 @@ class IngressController:
         slices = self._follow(ENDPOINTSLICES)
         slices.add_index(BY_SERVICE, slices_by_service)
         secrets = self._follow(SECRETS, "type=kubernetes.io/tls")
-        # In a cluster that an earlier release stored, the built-in Deployment lacks the flag.
+        # In a cluster that a release before 0.3.0 stored, the built-in Deployment lacks the flag.
         implied = BUILT_IN if self._published == BUILT_IN else ""
         self._config_map = flag_value(ctx.argv, "configmap", implied)
         self._defaults: dict[str, str] = {}

@@ -57,7 +57,7 @@ class DiskFiles:
 
     def _path(self, path: str) -> Path:
         name = normalize(path)
-        # /var/run is /run, unless an earlier release has stored a separate directory.
+        # /var/run is /run, unless a release before 0.6.0 has stored a separate directory.
         if f"{name}/".startswith("/var/run/") and not (self._root / "var/run").is_dir():
             name = name.removeprefix("/var")
         target = self._root / name.lstrip("/")

@@ -186,8 +186,8 @@ class Extensions:
 async def _withdraw_api_services(etcd: EtcdClient, config: ApiServerConfig) -> None:
     """Remove the journal's and the aliases' APIServices from etcd; the API server may be gone.
 
-    An earlier release that starts this cluster does not serve the groups, and no namespace can be
-    deleted while an APIService is unavailable.
+    A release before 0.5.0 that starts this cluster does not serve the groups, and no namespace can
+    be deleted while an APIService is unavailable.
     """
     aliases = alias_groups(config.storage_roots).items()
     names = [api_services.JOURNAL.name, *(f"{version}.{group}" for group, version in aliases)]

@@ -41,7 +41,7 @@ class Facts:
         self.pods = pods
         self.active = [pod for pod in pods if is_active(pod)]
         self.terminating = sum(is_deleting(pod) and not is_finished(pod) for pod in pods)
-        # Made by an earlier release, or just adopted.
+        # Made by a release before 0.2.0, or just adopted.
         self.untracked = [
             pod
             for pod in pods

@@ -1,4 +1,4 @@
-"""Finds relays in a cluster that still has nodes of release 0.3.0 or earlier.
+"""Finds relays in a cluster that still has nodes of releases before 0.4.0.
 
 Such a node advertises no links, and relays only to its direct neighbors.  It chooses its own relay
 by indirect pings: the first node that answers, in an order that both ends derive from their names.

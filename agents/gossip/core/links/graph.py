@@ -131,7 +131,7 @@ class Graph:
         return self._reports[address]
 
     def takes_part(self, address: int) -> bool:
-        """True for a live node that advertises its links; those of earlier releases do not."""
+        """True for a live node that advertises its links; those of releases before 0.4.0 do not."""
         return address in self.nodes and address not in self.of_earlier_release
 
     def is_suspected(self, address: int) -> bool:

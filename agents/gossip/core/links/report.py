@@ -8,9 +8,9 @@ addresses cost a quarter of a byte each, and 300 nodes need 90 of the 512 bytes 
 With the metric ``latency``, a last word has the measurable round trips, in milliseconds and in the
 order of its addresses: ``rtt-40-7:127.5.1.3/5`` gives 40 ms for 127.5.1.3, and 7 ms for .5.  With
 none to list, ``rtt:0.0.0.0/0`` still shows the metric.  The numbers precede the colon because
-releases 0.4.0 and 0.5.0 skip a word of an unknown kind, but reject a report with any other syntax.
+releases before 0.6.0 skip a word of an unknown kind, but reject a report with any other syntax.
 
-A node without the tag is of an earlier release, and does not take part in link-state routing.
+A node without the tag is of a release before 0.4.0, and does not take part in link-state routing.
 """
 
 from __future__ import annotations

@@ -124,7 +124,7 @@ class Tracer:
         return ungrouped(self._collect(next(reversed(self._traces)))) if self._traces else []
 
     async def trace_collect_all(self, call: Call) -> list[list[StepGroup] | list[StepFields]]:
-        """Serve ``NodeClient.trace_collect_all``; clients of earlier releases know no groups."""
+        """Serve ``NodeClient.trace_collect_all``; clients before 0.6.0 know no groups."""
         is_grouped = call.param("grouped", bool, False)
         found: list[list[StepGroup] | list[StepFields]] = []
         count = 0

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 # requests, or control methods.  An optional field that older machines ignore needs no new number.
 # tests/released/test_protocol.py fails when the messages change.
 PROTOCOL: Final = 1
-# The last version without a number speaks protocol 1, and accepts only its own version as the
+# The previews before 0.3.0 speak protocol 1 without a number, and accept only their version as the
 # ``release`` of a greeting and of the roster's first machine.
 _UNNUMBERED: Final = {1: "0.2.0"}
 

@@ -182,7 +182,7 @@ def reported(repair: str) -> Sequence[str]:
     """Return the arguments of a node's repair command, which the node has quoted for a shell."""
     try:
         return shlex.split(repair)
-    except ValueError:  # Earlier releases did not quote names.
+    except ValueError:  # Releases before 0.3.0 did not quote names.
         return words(repair)
 
 

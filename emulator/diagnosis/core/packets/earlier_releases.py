@@ -1,4 +1,4 @@
-"""Supplies the fields that nodes of earlier releases omit, from the texts that they send instead.
+"""Supplies the fields that nodes before 0.3.0 omit, from the texts that they send instead.
 
 Only this module reads the messages of nodes.  Those of a published release never change.
 """

@@ -182,7 +182,7 @@ def requested(
     The exchange has steps only if a lost packet made the request fail.
     """
     tls_reason, verify_message = earlier_releases.tls_failure(outcome)
-    # A node of an earlier release does not record the handshake.
+    # A node of a release before 0.3.0 does not record the handshake.
     is_connected = not handshake or arrival(handshake, "reply") is not None
     has_response = outcome["result"] == "ok" or outcome["status"] or tls_reason
     lost_steps: Sequence[Step] = ()

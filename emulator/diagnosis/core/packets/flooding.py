@@ -155,7 +155,7 @@ def _discards(node: str, steps: Sequence[Step]) -> bool:
     for step in steps:
         if step["node"] != node or step["outer"] is not None:
             continue
-        # A node of an earlier release does not report where the addressee is.
+        # A node of a release before 0.4.0 does not report where the addressee is.
         is_unknown = step["floods"] and "is_copy" in step and not _floods_to_addressee(step)
         if is_unknown or (step["reason"] in _DISCARDED and step["netns"] == "root"):
             return True
@@ -176,7 +176,7 @@ def _copies_on_segment(steps: Sequence[Step]) -> Iterator[Step]:
 
 
 def _without_unmarked_copies(steps: Sequence[Step]) -> list[Step]:
-    """Omit the steps in pods that only got a copy from the bridge of an earlier release."""
+    """Omit the steps in pods that only got a copy from the bridge of a release before 0.4.0."""
     flooding_nodes = {step["node"] for step in steps if step["floods"]}
     bystanders = set()
     ends = set()

@@ -76,7 +76,7 @@ def finding_for(setting: Misconfigured, reporter: str, network: str) -> Finding:
 
 def remedy_for(setting: Misconfigured) -> str:
     """Return the remedy of a reported setting, with its commands."""
-    # Nodes of earlier releases report no commands.
+    # Nodes of releases before 0.3.0 report no commands.
     commands = setting.get("command"), *setting.get("further_commands", ()), setting.get("restart")
     return with_commands(setting["remedy"], [command for command in commands if command])
 

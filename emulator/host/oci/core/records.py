@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 # Linux's limit on the name of a file.
 MAX_FILE_NAME: Final = 255
-# Earlier releases took a host with capital letters and no dot for a user of Docker Hub.
+# Releases before 0.3.0 took a host with capital letters and no dot for a user of Docker Hub.
 _MISREAD_HOST: Final = re.compile(rf"^{re.escape(DEFAULT_REGISTRY)}/(?=[^/]*[A-Z][^/]*/)")
 
 
@@ -35,8 +35,8 @@ class StoredImage:
     """One image by one of its names; ``size`` is that of all files.
 
     ``first_user`` is whom the files of the image's user 1 belong to, 0 if all are this user's.
-    ``config.layers`` name the layers' directories, and ``origins`` describe them.  Images of
-    earlier releases have no origins: they keep their directories, but new images do not share them.
+    ``config.layers`` name the layers' directories, and ``origins`` describe them.  Images from
+    before 0.3.0 have no origins: they keep their directories, but new images do not share them.
     """
 
     reference: Reference
@@ -86,7 +86,7 @@ def read_record(data: bytes) -> StoredImage | None:
         for each in config.layers:
             Blob.parse({"digest": each}, "a layer")
         repository, tag, digest = document["reference"]
-        # Earlier releases stored names as they were spelled, and some with neither tag nor digest.
+        # Releases before 0.3.0 stored names as spelled, and some with neither tag nor digest.
         repository = full_repository(_MISREAD_HOST.sub("", repository))
         return StoredImage(
             Reference(repository, tag, "" if tag else digest or document["digest"]),

@@ -189,7 +189,7 @@ class _StoredRule(NamedTuple):
 
 
 def _compile_stored(section: Object, itself: Type) -> _StoredRule:
-    """Compile a stored rule, which an earlier release may have accepted although it is invalid."""
+    """Compile a stored rule, which may be invalid if a release before 0.4.0 accepted it."""
     if not str(section.get("rule") or "").strip():
         return _StoredRule(warning="is empty, and has no effect")
     try:

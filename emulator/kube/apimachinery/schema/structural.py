@@ -203,7 +203,7 @@ def _check_text(value: str, schema: Object, path: str, budget: _Matching) -> lis
 
 
 def _matches(pattern: str, value: str, path: str, budget: _Matching) -> bool:
-    """Match a value.  An invalid pattern, which an earlier release stored, is an error."""
+    """Match a value.  An invalid pattern, which a release before 0.3.0 stored, is an error."""
     try:
         return compile_regexp(pattern).matches(value, budget)
     except RegexpError as error:

@@ -177,7 +177,7 @@ def warn_without_bridge(instance: Instance, options: SocketOptions) -> None:
     }
     if isinstance(instance.loop, SimLoop):
         reason = "with this replay file; set 'linux_sockets: true' in the file"
-    else:
+    else:  # nodes before 0.6.0
         reason = "in a cluster of an earlier release; restart the cluster with this one"
     for name, value in given.items():
         if value:

@@ -1,7 +1,7 @@
 """The transport of a TCP connection of served code; see ``transports.py``.
 
 Below it is a bridge: a ``BridgeTransport`` in virtual time, and a ``RemoteTransport`` in real time.
-Older replay files and the nodes of earlier releases have none.  Their only option is keepalive, and
+Older replay files and nodes before 0.6.0 have none.  Their only option is keepalive, and
 they report an error without waiting for a read or a write.
 """
 

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 _STRATEGIES: Final = ("RollingUpdate", "OnDelete")
 _TEMPLATE_GENERATION: Final = "deprecated.daemonset.template.generation"
-# Of an int64; earlier releases stored whatever a client wrote into the annotation.
+# Of an int64; releases before 0.2.0 stored whatever a client wrote into the annotation.
 _MAX_DIGITS: Final = 19
 
 

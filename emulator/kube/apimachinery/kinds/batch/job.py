@@ -106,7 +106,7 @@ def _generated_labels(obj: Object) -> dict[str, str]:
 def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out: list[FieldError] = []
-    # Jobs that earlier versions of Podwire stored may have other selectors.
+    # Jobs that releases before 0.2.0 stored may have other selectors.
     if not spec.get("manualSelector") and "resourceVersion" not in obj["metadata"]:
         out += _validate_generated(obj)
     out += validate_job_spec(spec)

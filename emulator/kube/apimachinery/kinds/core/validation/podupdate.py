@@ -100,7 +100,7 @@ def _extends(term: Object, old_term: Object) -> bool:
 def _immutable_part(spec: Object, *, is_gated: bool) -> Object:
     """Return a spec without the fields whose changes are allowed, or validated above."""
     out: Object = copy_json(spec)
-    normalize_network(out)  # earlier releases stored empty fields
+    normalize_network(out)  # releases before 0.3.0 stored empty fields
     for key in ("containers", "initContainers"):
         for container in items(out, key):
             container.pop("image", None)
