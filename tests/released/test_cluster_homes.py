@@ -17,7 +17,7 @@ from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
 from tests.released.write import NETWORKS, cluster_state
-from tests.support.terminals import block
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,8 +45,7 @@ def stored_homes(*in_ci: str) -> list[Any]:
 # The other homes resume only with ``podwire up``, in test_up_on_homes.py.
 HOMES = [each for each in stored_homes("cluster-1-calico") if each.values[0].name in NETWORKS]
 NODES = ("node-0", "node-1")
-BLOCK = block()
-ETCD = f"{BLOCK}.0.51:2379"
+ETCD = f"{OWN_PREFIX}.0.51:2379"
 NODE_PORT = 30080
 WELCOME = "<title>Welcome to nginx!</title>"
 # Calico's certificates are backdated by this, so that even a CA for ten years has expired.
@@ -95,7 +94,7 @@ class Reopened:
         """Start the components one by one; read the state before the next one changes it."""
         url = f"http://{ETCD}"
         shared = (str(self.folder / "cluster.yaml"), "--cluster", self.name)
-        shared += ("--etcd-endpoints", url, "--server", f"{BLOCK}.0.101")
+        shared += ("--etcd-endpoints", url, "--server", f"{OWN_PREFIX}.0.101")
         data = ("--data-dir", str(self.directory / "etcd"))
         run = self.checkout.running
         with contextlib.ExitStack() as roles:
@@ -105,11 +104,13 @@ class Reopened:
             roles.enter_context(run("controlplane", *shared))
             # At the stored address another test may serve the same home.
             kubeconfig = self.directory / "kubeconfig"
-            wait_until("a new kubeconfig", lambda: f"//{BLOCK}.0.101" in kubeconfig.read_text())
+            wait_until(
+                "a new kubeconfig", lambda: f"//{OWN_PREFIX}.0.101" in kubeconfig.read_text()
+            )
             wait_until("the API server answers", lambda: self.works(self.kubectl, "get", "nodes"))
             self.objects = objects(self.kubectl)
             for number, node in enumerate(NODES, 1):
-                underlay = ("--underlay", f"{BLOCK}.1.{number}")
+                underlay = ("--underlay", f"{OWN_PREFIX}.1.{number}")
                 roles.enter_context(run("node", *shared, "--name", node, *underlay))
             yield
 
@@ -161,7 +162,7 @@ def test_services_have_gained_their_ip_addresses(home: Reopened) -> None:
 def test_pods_run_again_behind_their_service(home: Reopened) -> None:
     home.kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
     for number in range(1, len(NODES) + 1):
-        url = f"http://{BLOCK}.1.{number}:{NODE_PORT}"
+        url = f"http://{OWN_PREFIX}.1.{number}:{NODE_PORT}"
         # One pod may respond before the node has a route to the other.
         wait_until(f"{url} answers", lambda url=url: WELCOME in home.page(url))
 

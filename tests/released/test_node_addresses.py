@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.released.checkout import THIS, Checkout, export, wait_until
-from tests.support.terminals import block
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 RELEASE = "fefc9292c"
-NET = f"{block()}.4"
+NET = f"{OWN_PREFIX}.4"
 
 
 def emulated_addresses(checkout: Checkout, hosts: dict[str, int]) -> dict[str, str]:

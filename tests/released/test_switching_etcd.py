@@ -9,14 +9,14 @@ import pytest
 
 from tests.released.checkout import THIS, Checkout, wait_until
 from tests.released.write import serving
-from tests.support.terminals import block
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
-SERVER = f"{block()}.0.102"
+SERVER = f"{OWN_PREFIX}.0.102"
 
 
 def network_of_a_run(checkout: Checkout, etcd: str, *options: str) -> str:

@@ -68,13 +68,6 @@ class Terminals:
             process.wait(STOP_WITHIN_S)
 
 
-def block() -> str:
-    """A 127.X.0.0/16 no cluster chooses (they start at 127.32), one for each worker process."""
-    worker = os.environ.get("PYTEST_XDIST_WORKER")
-    number = os.getpid() if worker is None else os.getppid() + int(worker.removeprefix("gw"))
-    return f"127.{1 + number % 31}"
-
-
 def name_with_free_block(prefix: str) -> str:
     """Return a cluster name whose loopback range no other test's cluster is using.
 

@@ -62,7 +62,7 @@ def claim_free_range(
     first = (last or preferred_range(name)) - FIRST_RANGE
     candidates = (FIRST_RANGE + (first + step) % count for step in range(count))
     for loopback_range in sorted(candidates, key=lambda each: each in reserved):
-        claim = _bind(loopback_range, shared=False)
+        claim = try_claim(loopback_range)
         if claim is not None:
             return loopback_range, claim
     _check_port()
@@ -83,7 +83,7 @@ def claim_given_range(name: str, loopback_range: int) -> socket.socket:
 def _claim_again(loopback_range: int) -> socket.socket | None:
     """Claim a cluster's previous range, which its old processes hold until all have exited."""
     deadline = time.monotonic() + ENDING_S
-    while (claim := _bind(loopback_range, shared=False)) is None and time.monotonic() < deadline:
+    while (claim := try_claim(loopback_range)) is None and time.monotonic() < deadline:
         time.sleep(PAUSE_S)
     return claim
 
@@ -99,7 +99,7 @@ def share_range(loopback_range: int, directory: Path) -> socket.socket:
     try:
         flock(claiming, LOCK_EX)
         first = _is_alone(claimed)
-        claim = _bind(loopback_range, shared=not first)
+        claim = try_claim(loopback_range, shared=not first)
         if claim is None:
             _check_port()
             raise UsageError(
@@ -125,7 +125,7 @@ def _check_port() -> None:
     if not loopback_is_routable():
         return
     # The loopback range after the last belongs to no cluster.
-    claim = _bind(LAST_RANGE + 1, shared=False)
+    claim = try_claim(LAST_RANGE + 1)
     if claim is not None:
         claim.close()
         return
@@ -150,7 +150,7 @@ def _is_alone(lock: int) -> bool:
     return True
 
 
-def _bind(loopback_range: int, *, shared: bool) -> socket.socket | None:
+def try_claim(loopback_range: int, *, shared: bool = False) -> socket.socket | None:
     """Bind the UDP socket that claims a loopback range, or return None if another cluster has it.
 
     Raises UsageError if loopback addresses cannot be bound.

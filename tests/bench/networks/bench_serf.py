@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import podwire
 from podwire.emulator.cluster.client.status import fetch_status
 from tests.support.bgp.bgp_peers import find
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.serf_watcher import SerfWatcher, serf_agents, watching
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def _json_file(content: object) -> Iterator[Path]:
 @contextlib.asynccontextmanager
 async def real_agents() -> AsyncIterator[Agents]:
     """Run Debian's serf."""
-    hosts = [f"{block_of('serf')}.{number + 1}" for number in range(MEMBERS)]
+    hosts = [f"{OWN_PREFIX}.122.{number + 1}" for number in range(MEMBERS)]
     loop = asyncio.get_running_loop()
     transport, statsd = await loop.create_datagram_endpoint(_Statsd, (hosts[0], 0))
     host, port = transport.get_extra_info("sockname")

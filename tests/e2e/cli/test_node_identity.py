@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.harness import Podwire, wait_for
-from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.loopback import OWN_PREFIX
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -46,7 +47,7 @@ def terminals(home: Path) -> Iterator[Terminals]:
     """A dual-stack Calico cluster whose nodes started before the control plane, without options."""
     podwire = Podwire(home, name_with_free_block("i"))
     opened = Terminals(podwire)
-    etcd, file = f"http://{block()}.3.51:2379", home / "identity.yaml"
+    etcd, file = f"http://{OWN_PREFIX}.3.51:2379", home / "identity.yaml"
     file.write_text(CLUSTER)
     try:
         for name in ("ann", "bob"):
@@ -56,7 +57,7 @@ def terminals(home: Path) -> Iterator[Terminals]:
         opened.role(
             *("controlplane", "controlplane", str(file), "--cluster", podwire.name),
             *("--network=calico", "--ip-family=dual", f"--etcd-endpoints={etcd}"),
-            f"--server={block()}.3.101",
+            f"--server={OWN_PREFIX}.3.101",
         )
         podwire.env["KUBECONFIG"] = str(home / podwire.name / "kubeconfig")
         wait_for("the cluster is up", lambda: is_up(podwire))
@@ -97,7 +98,7 @@ def test_a_rejected_start_changes_no_record(terminals: Terminals) -> None:
     files = sorted((podwire.home / podwire.name / "addresses").glob("*.json"))
     before = [file.read_text() for file in files]
     for options, message in (
-        (("ann", f"--underlay={block()}.3.9"), "node ann is already running"),
+        (("ann", f"--underlay={OWN_PREFIX}.3.9"), "node ann is already running"),
         (("eve", "--ip", field(podwire, "ip")["ann"]), "is the address of node ann"),
         (("eve", "--underlay", field(podwire, "underlay")["bob"]), "node bob is running at"),
         (("eve", "--underlay=192.0.2.9"), "cannot bind UDP ports"),
@@ -115,15 +116,15 @@ def test_a_node_restarts_in_place_when_its_host_address_changes(terminals: Termi
     podwire = terminals.podwire
     before, address = identities(podwire), podwire.home / "host-address"
     assert terminals.interrupt("ann") == 0
-    address.write_text(f"{block()}.3.11")
+    address.write_text(f"{OWN_PREFIX}.3.11")
     terminals.open("ann", sys.executable, "-c", MOVABLE, str(address), *command(podwire, "ann"))
     screen = terminals.screen("ann")
     wait_for("it is ready", lambda: "ready: node ann" in screen.read_text())
 
-    address.write_text(f"{block()}.3.12")
+    address.write_text(f"{OWN_PREFIX}.3.12")
 
     wait_for("it is ready again", lambda: screen.read_text().count("ready: node ann") == 2)
-    assert f"changed from {block()}.3.11 to {block()}.3.12; restarting" in screen.read_text()
+    assert f"changed from {OWN_PREFIX}.3.11 to {OWN_PREFIX}.3.12; restarting" in screen.read_text()
     assert field(podwire, "pid")["ann"] == terminals.running["ann"].pid
     until_pods_connect(podwire)
     assert identities(podwire) == before

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.harness import Done, Podwire, wait_for
+from tests.support.loopback import OWN_PREFIX
 from tests.support.terminals import (
     STOP_WITHIN_S,
     Terminals,
-    block,
     etcd_flags,
     is_up,
     name_with_free_block,
@@ -39,7 +39,7 @@ def terminals(home: Path) -> Iterator[Terminals]:
         pytest.skip("kubectl is not installed")
     podwire = Podwire(home, name_with_free_block("s"))
     opened = Terminals(podwire)
-    etcd = f"http://{block()}.0.51:2379"
+    etcd = f"http://{OWN_PREFIX}.0.51:2379"
     shared = ("--cluster", podwire.name, "--etcd-endpoints", etcd)
     try:
         opened.role("node-0", "node", "--name", "node-0", *shared)
@@ -93,7 +93,7 @@ def test_status_is_assembled_from_the_components(terminals: Terminals) -> None:
     assert status["supervisor"] is None
     assert status["controlplane"]["pid"] == pids["controlplane"]
     assert status["controlplane"]["server"].endswith(".0.101:6443")
-    assert status["etcd"]["endpoints"] == [f"http://{block()}.0.51:2379"]
+    assert status["etcd"]["endpoints"] == [f"http://{OWN_PREFIX}.0.51:2379"]
     found = [(node["name"], node["ip"], node["pid"], node["ready"]) for node in status["nodes"]]
     assert found == [
         ("node-0", "172.17.4.201", pids["node-0"], True),
@@ -164,7 +164,7 @@ def test_components_fail_and_recover_in_their_terminals(terminals: Terminals) ->
     podwire.podwire("slow", "node-0", "--delay", "100ms")
     podwire.podwire("crash", "node-1", "controlplane", "etcd")
     with pytest.raises(ConnectionRefusedError):
-        socket.create_connection((f"{block()}.0.51", 2379))
+        socket.create_connection((f"{OWN_PREFIX}.0.51", 2379))
     status = podwire.status()
     assert status["etcd"]["fault"] == status["controlplane"]["fault"] == "crash"
     assert status["nodes"][0]["pause_s"] == 0.1
@@ -323,7 +323,7 @@ def lonely(home: Path) -> Iterator[Terminals]:
 
 
 def alone(podwire: Podwire) -> tuple[str, ...]:
-    nowhere = f"http://{block()}.0.54:2379"
+    nowhere = f"http://{OWN_PREFIX}.0.54:2379"
     return ("controlplane", "--cluster", podwire.name, "--etcd-endpoints", nowhere)
 
 
@@ -377,8 +377,8 @@ def test_a_component_exits_when_its_home_is_removed(home: Path) -> None:
 
 def test_a_port_in_use_stops_a_component_with_a_one_line_error(home: Path) -> None:
     opened = Terminals(Podwire(home, name_with_free_block("p")))
-    with socket.create_server((f"{block()}.0.53", 0)) as taken:
-        url = f"http://{block()}.0.53:{taken.getsockname()[1]}"
+    with socket.create_server((f"{OWN_PREFIX}.0.53", 0)) as taken:
+        url = f"http://{OWN_PREFIX}.0.53:{taken.getsockname()[1]}"
         opened.role("etcd", *("etcd", *etcd_flags(home / "never", url)))
         assert opened.running.pop("etcd").wait(STOP_WITHIN_S) == 2
     (line,) = opened.screen("etcd").read_text().splitlines()
@@ -391,7 +391,7 @@ def test_a_real_etcd_in_the_first_terminal_serves_as_well(home: Path) -> None:
         pytest.skip("PODWIRE_TEST_ETCD is not set and etcd is not installed")
     podwire = Podwire(home, name_with_free_block("r"))
     opened = Terminals(podwire)
-    url, peers = f"http://{block()}.0.52:2379", f"http://{block()}.0.52:2380"
+    url, peers = f"http://{OWN_PREFIX}.0.52:2379", f"http://{OWN_PREFIX}.0.52:2380"
     shared = ("--cluster", podwire.name, "--etcd-endpoints", url)
     try:
         opened.open(
@@ -403,7 +403,7 @@ def test_a_real_etcd_in_the_first_terminal_serves_as_well(home: Path) -> None:
         opened.role("controlplane", "controlplane", *shared)
         opened.role("node-0", "node", "--name", "node-0", *shared)
         # A node the cluster file does not know.
-        place = ("--ip", "172.17.4.250", "--underlay", f"{block()}.1.250")
+        place = ("--ip", "172.17.4.250", "--underlay", f"{OWN_PREFIX}.1.250")
         opened.role("extra", "node", "--name", "extra", *place, *shared)
         podwire.env["KUBECONFIG"] = str(home / podwire.name / "kubeconfig")
         wait_for("all roles are ready", lambda: is_up(podwire))

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import Podwire, wait_for
+from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT
-from tests.support.terminals import Terminals, block, etcd_flags, name_with_free_block
+from tests.support.terminals import Terminals, etcd_flags, name_with_free_block
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -40,7 +41,7 @@ class Presenter:
         self.terminals = terminals
         self.podwire = terminals.podwire
         self.podwire.env["PODWIRE_CLUSTER"] = self.podwire.name
-        self.etcd_url = f"http://{block()}.0.77:2379"
+        self.etcd_url = f"http://{OWN_PREFIX}.0.77:2379"
         # How much each terminal had printed before the last command.
         self.earlier: dict[str, int] = {}
 

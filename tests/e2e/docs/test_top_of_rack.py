@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.bgp import bgp_peers
 from tests.support.harness import Podwire, wait_for
+from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ def test_bird_2_learns_the_blocks_and_announces_a_network(calico: Podwire, tmp_p
     if program is None or client is None:
         pytest.skip(bgp_peers.NO_BIRD2)
     control = tmp_path / "b.ctl"
-    router = "127.0.111.11"
+    router = f"{OWN_PREFIX}.111.11"
     arguments = ["-f", "-c", str(recipe(calico, "bird.conf", tmp_path, router))]
     arguments += ["-s", str(control), "-P", str(tmp_path / "b.pid")]
     with bgp_peers.process(program, arguments, tmp_path / "bird.log"):
@@ -98,7 +99,7 @@ def test_gobgp_learns_the_blocks_and_announces_a_network(calico: Podwire, tmp_pa
     program, client = bgp_peers.gobgpd(), bgp_peers.gobgp()
     if program is None or client is None:
         pytest.skip(bgp_peers.NO_GOBGP)
-    router = "127.0.111.12"
+    router = f"{OWN_PREFIX}.111.12"
     arguments = ["-f", str(recipe(calico, "gobgpd.toml", tmp_path, router))]
     arguments += ["--api-hosts", f"{router}:50051", "--pprof-disable", "-p"]
     with bgp_peers.process(program, arguments, tmp_path / "gobgp.log"):

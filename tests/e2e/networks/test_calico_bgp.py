@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +10,7 @@ import pytest
 
 from tests.support.bgp import bgp_peers
 from tests.support.harness import wait_for
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.calico_e2e import (
     ADDRESS,
     Calico,
@@ -218,7 +218,7 @@ class Router:
 
 @pytest.fixture(scope="module")
 def router(cluster: Calico, tmp_path_factory: pytest.TempPathFactory) -> Router:
-    host = f"127.0.112.{1 + os.getpid() % 250}"
+    host = f"{OWN_PREFIX}.112.1"
     return Router(cluster, tmp_path_factory.mktemp("router"), host)
 
 

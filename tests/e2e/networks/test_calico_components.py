@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import wait_for
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.calico_e2e import Calico, cluster_file, pod
-from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -35,7 +36,7 @@ def test_components_in_separate_terminals_form_a_calico_cluster(home: Path) -> N
     path = home / "cluster.yaml"
     path.write_text(cluster_file("ac"))
     opened = Terminals(cluster)
-    etcd = f"http://{block()}.0.51:2379"
+    etcd = f"http://{OWN_PREFIX}.0.51:2379"
     shared = (str(path), "--cluster", cluster.name, "--etcd-endpoints", etcd)
     try:
         for name in "ac":

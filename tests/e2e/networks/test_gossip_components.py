@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.harness import Podwire, wait_for
-from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.loopback import OWN_PREFIX
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
 
 pytestmark = pytest.mark.e2e
 
@@ -30,12 +31,14 @@ def has_keepalives(cluster: Podwire) -> bool:
 
 def test_nodes_discover_each_other_and_exchange_addresses_without_the_servers(home: Path) -> None:
     cluster = Podwire(home, name_with_free_block("gossip"))
-    terminals, hosts = Terminals(cluster), block()
-    etcd = f"http://{hosts}.0.51:2379"
+    terminals = Terminals(cluster)
+    etcd = f"http://{OWN_PREFIX}.0.51:2379"
     shared = ("--network", "gossip", "--cluster", cluster.name, "--etcd-endpoints", etcd)
 
     def start(name: str, host: int) -> None:
-        terminals.role(name, "node", *shared, "--name", name, "--underlay", f"{hosts}.9.{host}")
+        terminals.role(
+            name, "node", *shared, "--name", name, "--underlay", f"{OWN_PREFIX}.9.{host}"
+        )
 
     def reach(*names: str) -> bool:
         """Return whether each node reaches the subnet of the next."""

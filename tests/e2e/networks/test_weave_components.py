@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import RESPONSE_TIMEOUT_S, Podwire, wait_for
-from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.loopback import OWN_PREFIX
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,7 +46,7 @@ def test_a_late_node_gets_a_dns_pod_and_is_followed_to_another_address(home: Pat
     path = home / "cluster.yaml"
     path.write_text(CLUSTER)
     terminals = Terminals(cluster)
-    etcd = f"http://{block()}.0.51:2379"
+    etcd = f"http://{OWN_PREFIX}.0.51:2379"
     shared = (str(path), "--cluster", cluster.name, "--etcd-endpoints", etcd)
     try:
         terminals.role("etcd", "etcd", *etcd_flags(home / "etcd", etcd))
@@ -62,7 +63,7 @@ def test_a_late_node_gets_a_dns_pod_and_is_followed_to_another_address(home: Pat
         terminals.running["node-1"].send_signal(signal.SIGSTOP)
         terminals.running["late"].kill()
         terminals.running["late"].wait(WITHIN_S)
-        terminals.role("late", "node", *shared, "--name", "late", "--underlay", f"{block()}.9.9")
+        terminals.role("late", "node", *shared, "--name", "late", "--underlay", f"{OWN_PREFIX}.9.9")
         screen = terminals.screen("late")
         wait_for("it restarts", lambda: "ready: node late" in screen.read_text(), within_s=WITHIN_S)
         terminals.running["node-1"].send_signal(signal.SIGCONT)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import Podwire
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.weave_go import build_peer, go_peer
 from tests.support.waiting import until
 
@@ -23,7 +23,7 @@ kind: Cluster
 network: {type: weave, password: sesame}
 nodes: 2
 """
-BLOCK = block_of("weave peer")
+BLOCK = f"{OWN_PREFIX}.121"
 
 
 async def test_real_peers_and_nodes_find_each_other(home: Path) -> None:

@@ -30,7 +30,8 @@ from tests.support.claims import pod_with_claims
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for
 from tests.support.inner_pytest import run_plain_pytest
-from tests.support.terminals import Terminals, block, etcd_flags, is_up, name_with_free_block
+from tests.support.loopback import OWN_PREFIX
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
 from tests.support.upstream import server_directory
 
 if TYPE_CHECKING:
@@ -125,7 +126,7 @@ class User(Podwire):
 
     def start_in_terminals(self) -> None:
         self.terminals = Terminals(self)
-        self.etcd = f"http://{block()}.{os.getpid() % 250}.83:2379"
+        self.etcd = f"http://{OWN_PREFIX}.0.83:2379"
         self.terminals.role("etcd", "etcd", *etcd_flags(self.home / "etcd-data", self.etcd))
         options = ("--cluster", self.name, "--etcd-endpoints", self.etcd)
         self.terminals.role("controlplane", "controlplane", *options)

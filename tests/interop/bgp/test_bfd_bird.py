@@ -26,12 +26,14 @@ from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird, until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
 from tests.support.bgp.bird_ctl import utc
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-OURS, THEIRS, OUR_ID, THEIR_ID = "127.0.95.1", "127.0.95.2", "10.10.64.1", "10.10.64.2"
+OURS, OUR_ID = f"{OWN_PREFIX}.95.1", "10.10.64.1"
+THEIRS, THEIR_ID = f"{OWN_PREFIX}.95.2", "10.10.64.2"
 BIRD2 = bgp_peers.bird2()
 CLIENT = bgp_peers.bird2_client()
 OPTIONS = BfdOptions(min_tx_s=0.1, min_rx_s=0.1, multiplier=3)

@@ -24,6 +24,7 @@ from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird, bird2_config, until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
 from tests.support.bgp.prefix_sets import net_in
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
@@ -31,10 +32,10 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.config import BgpConfig, SpeakerConfig
 
-OURS = "127.0.92.1"
+OURS = f"{OWN_PREFIX}.92.1"
 OUR_ID = "10.10.64.1"
 OUR_HOP = parse_address(OUR_ID)
-THEIRS = "127.0.92.2"
+THEIRS = f"{OWN_PREFIX}.92.2"
 THEIR_ID = "10.10.64.2"
 QUICK = Timers(
     connect_delay_s=0.2, connect_retry_s=2, error_wait_min_s=0.3, error_wait_max_s=1, hold_s=90

@@ -27,6 +27,7 @@ from tests.support.bgp import bgp_peers
 from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import PORT, Bird, bird2_config, until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -35,8 +36,8 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.config import BgpConfig
     from podwire.agents.bird.core.path import Path as Route
 
-OURS, OUR_ID = "127.0.104.1", "10.10.64.1"
-THEIRS, THEIR_ID = "127.0.104.2", "10.10.64.2"
+OURS, OUR_ID = f"{OWN_PREFIX}.104.1", "10.10.64.1"
+THEIRS, THEIR_ID = f"{OWN_PREFIX}.104.2", "10.10.64.2"
 MINE, HIS = "192.168.1.0/26", "192.168.2.0/26"
 QUICK = Timers(
     connect_delay_s=0.2, connect_retry_s=2, error_wait_min_s=0.3, error_wait_max_s=1, hold_s=90

@@ -20,12 +20,13 @@ from tests.support.bgp import bgp_peers
 from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import process, until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-OURS = "127.0.102.1"
-THEIRS = "127.0.102.2"
+OURS = f"{OWN_PREFIX}.102.1"
+THEIRS = f"{OWN_PREFIX}.102.2"
 OUR_ID = "10.10.64.1"
 THEIR_ID = "10.10.64.2"
 QUICK = Timers(connect_delay_s=0.2, connect_retry_s=2, error_wait_min_s=0.3, error_wait_max_s=1)

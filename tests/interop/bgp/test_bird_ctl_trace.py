@@ -36,12 +36,13 @@ from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird
 from tests.support.bgp.bird_ctl import Client, controlled, session
 from tests.support.bgp.prefix_sets import net_in
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-HUB, REAL, OURS = "127.0.93.9", "127.0.93.1", "127.0.93.2"
+HUB, REAL, OURS = f"{OWN_PREFIX}.93.9", f"{OWN_PREFIX}.93.1", f"{OWN_PREFIX}.93.2"
 PORT = bgp_peers.PORT
 ID = "10.10.68.222"
 TIMERS = replace(CALICO_TIMERS, connect_delay_s=1.0)
@@ -137,7 +138,7 @@ class Side:
         told, self.client.echoed = self.client.echoed, []
         found = []
         for line in told:
-            text = re.sub(r"127\.0\.93\.[12]\b", "ME", line.removeprefix("+"))
+            text = re.sub(rf"{re.escape(OWN_PREFIX)}\.93\.[12]\b", "ME", line.removeprefix("+"))
             text = re.sub(r"\d+L \d+G", "L G", re.sub(r"\(port \d+\)", "(port P)", text))
             if re.match(r"(Mesh|static1|Protocol)(?!.* interface (?!lo))", text):
                 found.append(text)

@@ -50,12 +50,13 @@ from tests.support.bgp.bgp_daemons import alive
 from tests.support.bgp.bgp_peers import Bird, Program
 from tests.support.bgp.bird_ctl import Client, comparable, controlled, session
 from tests.support.bgp.prefix_sets import net_in
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-HUB, REAL, OURS, NOBODY = "127.0.94.9", "127.0.94.1", "127.0.94.2", "127.0.94.8"
+HUB, REAL, OURS, NOBODY = (f"{OWN_PREFIX}.94.{last}" for last in (9, 1, 2, 8))
 PORT = bgp_peers.PORT
 ID = "10.10.68.222"
 HUB_ID = "10.10.95.205"
@@ -110,7 +111,7 @@ def our_config() -> SpeakerConfig:
         passive=True,
         ipv4=ChannelConfig(add_paths=AddPaths.ON),
     )
-    off = replace(passive, name="Global", neighbor=parse_ip("127.0.94.7"), passive=False)
+    off = replace(passive, name="Global", neighbor=parse_ip(f"{OWN_PREFIX}.94.7"), passive=False)
     return SpeakerConfig(
         parse_ip(ID),
         (mesh, passive, replace(off, disabled=True)),
@@ -153,7 +154,7 @@ protocol bfd {{ {bfd} }}
 template bgp mesh {{ description "Connection to BGP peer"; {common} }}
 protocol bgp Mesh from mesh {{ neighbor {HUB} port {PORT} as 64512; {ip} }}
 protocol bgp Node from mesh {{ neighbor {NOBODY} as 64513; passive on; {plain} }}
-protocol bgp Global from mesh {{ neighbor 127.0.94.7 as 64513; disabled; {plain} }}
+protocol bgp Global from mesh {{ neighbor {OWN_PREFIX}.94.7 as 64513; disabled; {plain} }}
 """
 
 

@@ -32,6 +32,7 @@ from tests.support.bgp.bgp_peers import until
 from tests.support.bgp.bgp_speakers import bgp, channel, speaker_config
 from tests.support.bgp.bird_ctl import controlled, session
 from tests.support.bgp.mrt_reader import named, read
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.config import SpeakerConfig
 
-OURS, HUB, PORT = "127.0.96.1", "127.0.96.9", 1790
+OURS, HUB, PORT = f"{OWN_PREFIX}.96.1", f"{OWN_PREFIX}.96.9", 1790
 BGPDUMP = bgp_peers.find("bgpdump", "usr/bin/bgpdump")
 TAG = Filter(
     (

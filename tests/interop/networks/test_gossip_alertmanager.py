@@ -15,14 +15,14 @@ import pytest
 from podwire.agents.gossip.core.events import MessageRejected
 from podwire.agents.gossip.core.streams import MemberState
 from tests.support.bgp.bgp_peers import WAIT_S, find
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.gossip_daemons import running_member
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-BLOCK = block_of("alertmanager")
+BLOCK = f"{OWN_PREFIX}.123"
 CONFIG = "route: {receiver: none}\nreceivers: [{name: none}]\n"
 TEMPLATES = Path("/usr/share/prometheus/alertmanager/default.tmpl")
 

@@ -26,7 +26,7 @@ from podwire.agents.gossip.core.tags import emit_tags
 from podwire.agents.gossip.node.command import SERF
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.kernel import Kernel
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.gossip_daemons import HostNetwork, running_member
 from tests.support.networks.serf_agent import serf_agent
 from tests.support.programs.shells import make_context
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from tests.support.networks.serf_agent import SerfAgent
 
-BLOCK = block_of("serf")
+BLOCK = f"{OWN_PREFIX}.122"
 KEY = bytes(range(32))
 
 

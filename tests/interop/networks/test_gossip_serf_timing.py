@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.gossip.core.events import UserEventReceived
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.gossip_nodes import NodeWorld
 from tests.support.networks.serf_watcher import serf_agents, watching
 
@@ -20,7 +20,7 @@ EVENTS = 16
 
 async def real_delay_s() -> float:
     """Return the median time until most real agents have an event."""
-    hosts = [f"{block_of('serf')}.{101 + number}" for number in range(MEMBERS)]
+    hosts = [f"{OWN_PREFIX}.122.{101 + number}" for number in range(MEMBERS)]
     with serf_agents(hosts):
         async with watching(hosts) as watcher:
             events = [

@@ -15,7 +15,7 @@ from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.settings import MeshSettings
 from podwire.agents.weave.node.daemon import MeshDaemon
 from podwire.agents.weave.node.node_addresses import NodeAddresses
-from tests.support.loopback_block import block_of
+from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.weave_go import build_peer, go_peer
 from tests.support.waiting import until
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.events import Event
 
 # A block of loopback addresses of this process.
-BLOCK = block_of("weave mesh")
+BLOCK = f"{OWN_PREFIX}.120"
 OURS, THEIRS, FAR = f"{BLOCK}.1", f"{BLOCK}.2", f"{BLOCK}.3"
 OUR_NAME, THEIR_NAME, FAR_NAME = "02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"
 # The close reasons when the remote side closes first.

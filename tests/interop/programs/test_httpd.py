@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.bgp.bgp_peers import find
+from tests.support.loopback import OWN_PREFIX
 from tests.support.programs.image_pods import in_virtual_time
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 APACHE = find("apache2", "usr/sbin/apache2")
 # Debian compiles these into the binary, so they are not modules there.
 BUILT_IN = ("unixd", "log_config", "version")
-PORT = 18085
+HOST, PORT = f"{OWN_PREFIX}.124.1", 18085
 MTIME = 1_525_874_322
 FILES = {
     "htdocs/index.html": b"<html>front</html>\n",
@@ -214,7 +215,7 @@ def ask(request: str) -> bytes:
     deadline = time.monotonic() + 60
     while True:
         try:
-            client = socket.create_connection(("127.0.0.1", PORT), timeout=60)
+            client = socket.create_connection((HOST, PORT), timeout=60)
             break
         except ConnectionRefusedError:
             assert time.monotonic() < deadline
@@ -252,7 +253,8 @@ def test_both_give_the_same_responses(tmp_path: Path) -> None:
         os.utime(tmp_path / name, (MTIME, MTIME))
     config = CONFIG.format(root=tmp_path, port=PORT)
     head = f"ServerRoot {tmp_path}\nListen {PORT}\nPidFile pid\nTypesConfig /etc/mime.types\n"
-    with real(tmp_path, debian_modules() + head + config) as process:
+    on_host = head.replace("Listen ", f"Listen {HOST}:")
+    with real(tmp_path, debian_modules() + on_host + config) as process:
         expected = [ask(each) for each in messages()]
     assert process.stdout is not None
     with process.stdout:

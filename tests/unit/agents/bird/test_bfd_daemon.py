@@ -17,11 +17,12 @@ from podwire.agents.bird.core.monitoring.bfd import BfdPacket, BfdState
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from tests.support.bgp.bgp_peers import until
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-A, B = "127.0.98.1", "127.0.98.2"
+A, B = f"{OWN_PREFIX}.98.1", f"{OWN_PREFIX}.98.2"
 # A busy machine may not look at its sockets for some 100 ms.
 FAST = BfdOptions(min_tx_s=0.05, min_rx_s=0.05, idle_tx_s=0.05, multiplier=20)
 

@@ -27,6 +27,7 @@ from tests.support.bgp.bgp_peers import until
 from tests.support.bgp.bgp_restarts import INSIDE
 from tests.support.bgp.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp.bgp_updates import update
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.config import SpeakerConfig
     from tests.support.bgp.bmp_collector import Bmp
 
-OURS, THEIRS, PORT = "127.0.97.1", "127.0.97.2", 1790
+OURS, THEIRS, PORT = f"{OWN_PREFIX}.97.1", f"{OWN_PREFIX}.97.2", 1790
 
 
 class Collector:
@@ -227,10 +228,10 @@ async def test_a_missing_collector_is_logged_once(
 
     real_dial = asyncio.open_connection
     monkeypatch.setattr(asyncio, "open_connection", dial)
-    client = BmpClient(("127.0.97.9", 9), real_clock(), logging.getLogger("bmp"))
+    client = BmpClient((f"{OWN_PREFIX}.97.9", 9), real_clock(), logging.getLogger("bmp"))
     theirs = settings(THEIRS, OURS, ["192.168.2.0/26"], passive=True)
     ours = settings(OURS, THEIRS, [], passive=False)
     async with running(theirs), running(ours, client) as daemon:
         await until(lambda: daemon.speaker.peers["peer"].session is not None, "the session")
         await until(lambda: dials >= 3, "the third attempt")
-    assert caplog.text.count("cannot reach the collector at 127.0.97.9:9") == 1
+    assert caplog.text.count(f"cannot reach the collector at {OWN_PREFIX}.97.9:9") == 1

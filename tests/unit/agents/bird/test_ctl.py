@@ -34,6 +34,7 @@ from tests.support.bgp.bgp_speakers import (
 )
 from tests.support.bgp.bgp_updates import update
 from tests.support.bgp.bird_ctl import controlled, session, utc
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     import datetime
@@ -411,7 +412,7 @@ async def test_a_client_that_stops_reading_does_not_block_others(tmp_path: Path)
 
 
 async def test_a_session_gets_the_log_messages_it_requested(tmp_path: Path) -> None:
-    peer = bgp("Mesh", "127.0.94.66", source_address=parse_ip("127.0.94.65"))
+    peer = bgp("Mesh", f"{OWN_PREFIX}.94.66", source_address=parse_ip(f"{OWN_PREFIX}.94.65"))
     config = speaker_config("10.0.0.1", [peer], listen_port=1790)
     async with controlled(config, tmp_path) as control, session(tmp_path / "bird.ctl") as client:
         assert await client.ask("debug all { states }") == ["0000 "]

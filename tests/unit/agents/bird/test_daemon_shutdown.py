@@ -16,6 +16,7 @@ from podwire.agents.bird.netlink import NamespacePort
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp.bgp_speakers import speaker_config
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.interfaces import Interface
@@ -34,7 +35,7 @@ class CountingPort(NamespacePort):
 async def test_pending_callbacks_do_not_restart_a_closed_daemon() -> None:
     loop = asyncio.get_running_loop()
     port = CountingPort(Kernel("kube-0", clock=loop.time, rng=random.Random(1)).root)
-    config = speaker_config("127.44.9.1", kernel=KernelConfig())
+    config = speaker_config(f"{OWN_PREFIX}.9.1", kernel=KernelConfig())
     speaker = Speaker(config, random.Random(1), now=loop.time(), kernel=port)
     daemon = BirdDaemon(speaker, logging.getLogger("podwire.bird"), listen=None)
     ready = asyncio.Event()
@@ -62,11 +63,11 @@ async def test_a_core_that_fails_during_shutdown_still_frees_the_port() -> None:
         def shut_down(self, *, now: float, text: str = "") -> None:
             raise RuntimeError("a bug")
 
-    config = speaker_config("127.44.9.1")
+    config = speaker_config(f"{OWN_PREFIX}.9.1")
     speaker = Broken(config, random.Random(1), now=asyncio.get_running_loop().time())
-    listener = listen_tcp("127.44.9.1", 0)
+    listener = listen_tcp(f"{OWN_PREFIX}.9.1", 0)
     port = listener.getsockname()[1]
     daemon = BirdDaemon(speaker, logging.getLogger("podwire.bird"), listen=listener)
     with pytest.raises(RuntimeError, match="a bug"):
         await daemon.run(lambda: daemon.do(lambda: speaker.shut_down(now=0.0)))
-    listen_tcp("127.44.9.1", port).close()
+    listen_tcp(f"{OWN_PREFIX}.9.1", port).close()

@@ -22,12 +22,13 @@ from podwire.agents.bird.transport import TcpConnection
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_speakers import bgp
+from tests.support.loopback import OWN_PREFIX
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-OURS, THEIRS = "127.44.7.1", "127.44.7.2"
+OURS, THEIRS = f"{OWN_PREFIX}.7.1", f"{OWN_PREFIX}.7.2"
 CONFIG = SpeakerConfig(parse_ip(OURS))
 
 

@@ -18,7 +18,7 @@ from podwire.emulator.cluster.spec.plan import ClusterPlan, make_plan
 from podwire.emulator.cluster.state.issuance import write_credentials
 from podwire.emulator.cluster.state.node_registry import NodeRegistry
 from podwire.emulator.net.addr import format_ip
-from tests.support.terminals import block
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -82,7 +82,7 @@ async def test_the_address_of_a_node_of_an_earlier_release_is_recovered(
     hosts.parent.mkdir(parents=True)
     hosts.write_text("127.0.0.1\tlocalhost\n172.17.4.11\told\n")
     with contextlib.closing(NodeRegistry(plan.directory)) as registry:
-        node = SeparateNode(plan, NodeRequest(name, host=f"{block()}.8.12"), registry)
+        node = SeparateNode(plan, NodeRequest(name, host=f"{OWN_PREFIX}.8.12"), registry)
         assert format_ip((await node.register(logging.getLogger(name))).spec.ip) == expected
         others = [each.underlay for each in node.find(kubelets=True)]
         assert others == (["127.9.0.12"] if name == "new" else [])

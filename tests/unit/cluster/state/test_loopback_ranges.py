@@ -14,6 +14,7 @@ from podwire.emulator.cluster.spec import plan
 from podwire.emulator.cluster.spec.plan import preferred_range
 from podwire.emulator.cluster.state import loopback_ranges
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
+from tests.support.loopback import OWN_RANGE
 from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:
@@ -83,6 +84,10 @@ def test_a_program_bound_to_the_port_on_all_addresses_is_reported(
             claim_free_range(NAME)
         with pytest.raises(UsageError, match=told):
             share_range(preferred_range(NAME), homes[0])
+
+
+def test_the_range_of_a_test_process_stays_claimed() -> None:
+    assert loopback_ranges.try_claim(OWN_RANGE) is None
 
 
 def test_two_clusters_with_one_name_get_different_loopback_ranges() -> None:

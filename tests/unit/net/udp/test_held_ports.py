@@ -8,13 +8,14 @@ import sys
 import pytest
 
 from podwire.emulator.net.udp.held_ports import HeldPorts, candidates
+from tests.support.loopback import OWN_PREFIX
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="nobody is kept out elsewhere")
 
 
 def test_two_nodes_of_a_cluster_hold_the_same_ports() -> None:
-    # No cluster has this range, so no concurrent test holds its ports.
-    first, second = HeldPorts.hold("127.30.1.1", 4), HeldPorts.hold("127.30.1.2", 4)
+    # The ports follow from the range, so no concurrent test holds them.
+    first, second = HeldPorts.hold(f"{OWN_PREFIX}.1.1", 4), HeldPorts.hold(f"{OWN_PREFIX}.1.2", 4)
     assert first is not None
     assert second is not None
     assert first.ports == second.ports
@@ -27,7 +28,7 @@ def test_two_nodes_of_a_cluster_hold_the_same_ports() -> None:
             other.bind(("127.0.0.1", first.ports[0]))
         second.close()
         other.bind(("127.0.0.1", first.ports[0]))
-        third = HeldPorts.hold("127.30.1.1", 4)
+        third = HeldPorts.hold(f"{OWN_PREFIX}.1.1", 4)
         assert third is not None
         assert third.ports != first.ports
         third.close()

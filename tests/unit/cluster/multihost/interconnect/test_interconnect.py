@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import datetime
-import os
 import random
 import socket
 import tempfile
@@ -32,19 +31,18 @@ from podwire.emulator.host.sockets.core.peer_uid import PeerAdmission
 from podwire.emulator.net.udp.held_ports import hold_port
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 from tests.support.cluster.links import install_files, until
+from tests.support.loopback import OWN_PREFIX, OWN_RANGE
 
-# No cluster takes a range below 32; each worker has its own.
-RANGE = 12 + int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 16
-HOST = {name: f"127.{RANGE}.1.{at}" for at, name in enumerate("abc", 1)}
+HOST = {name: f"{OWN_PREFIX}.1.{at}" for at, name in enumerate("abc", 1)}
 VXLAN, KUBELET = 8472, 10250
 
 
 class Lab:
     def __init__(self, directory, stack):
         self.stack = stack
-        with socket.create_server((f"127.{RANGE}.0.9", 0)) as probe:
+        with socket.create_server((f"{OWN_PREFIX}.0.9", 0)) as probe:
             self.address = probe.getsockname()
-        plan = make_plan(load_spec(None), directory, RANGE)
+        plan = make_plan(load_spec(None), directory, OWN_RANGE)
         self.plan = replace(plan, member=Membership("a", self.address))
         plan.sockets.mkdir()
         self.identities = {"a": enrollment.make_first_identity(plan.pki, "a")}
@@ -222,7 +220,7 @@ async def test_a_removed_machine_loses_its_link_and_its_stand_ins(lab):
 
 
 async def test_a_blocked_stand_in_is_reported_and_opened_later(lab):
-    host = f"127.{RANGE}.1.9"
+    host = f"{OWN_PREFIX}.1.9"
     *others, last = lab.roster.members
     grown = replace(last, nodes=(*last.nodes, RosterNode("node-9", "", host)))
     with socket.create_server((host, KUBELET)):
@@ -240,7 +238,7 @@ async def test_a_malformed_header_closes_only_its_link(lab):
 
 def test_the_network_decides_on_ports_and_sockets(tmp_path):
     spec = load_spec("network: {type: calico, vxlanMode: Always, bgpPort: 1179, bfd: {}}")
-    layout = layout_of(make_plan(spec, tmp_path, RANGE))
+    layout = layout_of(make_plan(spec, tmp_path, OWN_RANGE))
     assert layout.underlay_ports == (4789, 8473, 3784, 4784)
     assert layout.tcp_ports == (KUBELET, 1179)
     assert layout.socket_suffixes == (".sock", ".bird.ctl")
@@ -249,8 +247,8 @@ def test_the_network_decides_on_ports_and_sockets(tmp_path):
 
 
 def test_nodes_send_unsegmented_gso_packets_to_nodes_that_join_later(tmp_path):
-    plan = make_plan(load_spec(None), tmp_path, RANGE)
-    now, later = datetime.datetime.now(datetime.UTC), f"127.{RANGE}.7.7"
+    plan = make_plan(load_spec(None), tmp_path, OWN_RANGE)
+    now, later = datetime.datetime.now(datetime.UTC), f"{OWN_PREFIX}.7.7"
     credentials = Credentials.make(
         plan.pki, cluster="lab", server=plan.server, api_names=["a"], kubelet_hosts=[], now=now
     )
