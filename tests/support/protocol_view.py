@@ -12,6 +12,7 @@ import aiohttp
 from podwire.emulator.base import fast_json
 from podwire.emulator.map.protocol import ProtocolStream
 from podwire.emulator.net.sim.world import EPOCH_S
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -81,9 +82,7 @@ class Replay:
         return [e for e in self.events if all(e.get(name) == value for name, value in wanted)]
 
     async def until(self, condition: Callable[[], object], timeout_s: float = 300) -> None:
-        async with asyncio.timeout(timeout_s):
-            while not condition():
-                await asyncio.sleep(0.2)
+        await until(condition, within_s=timeout_s, every_s=0.2)
 
 
 @contextlib.asynccontextmanager

@@ -1,9 +1,14 @@
-"""Waits for the effects of other tasks or the network, with enough time for a busy host."""
+"""Waits for the effects of other tasks or the network, with enough time for a busy host.
+
+Times are those of the running loop, so they are virtual in a simulation.  Synchronous tests use
+``wait_for`` of ``harness``.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+import inspect
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -13,12 +18,24 @@ DEADLINE_S = 60.0
 
 
 async def until(
-    condition: Callable[[], object], what: str = "", within_s: float = DEADLINE_S
-) -> None:
-    """Return as soon as the condition holds; AssertionError with ``what`` after the deadline."""
+    condition: Callable[[], object],
+    what: str = "",
+    within_s: float = DEADLINE_S,
+    *,
+    every_s: float = 0.002,
+) -> Any:
+    """Return the condition's first true value; AssertionError with ``what`` after the deadline.
+
+    The condition may return a coroutine, whose result counts.
+    """
     try:
         async with asyncio.timeout(within_s):
-            while not condition():
-                await asyncio.sleep(0.002)
+            while True:
+                value = condition()
+                if inspect.iscoroutine(value):
+                    value = await value
+                if value:
+                    return value
+                await asyncio.sleep(every_s)
     except TimeoutError:
         raise AssertionError(f"not within {within_s} s: {what or condition}") from None

@@ -21,6 +21,7 @@ from podwire.emulator.cluster.supervisor.daemon import Supervisor
 from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.cluster.supervisor.zygote import NODES, start_zygote
 from podwire.emulator.host.sockets.control import ControlClient
+from tests.support import waiting
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -76,11 +77,8 @@ def alive(pid: int) -> bool:
     return True
 
 
-async def until(condition: Callable[[], bool], within_s: float = 30.0) -> None:
-    """Wait for a condition the supervisor's own loop brings about."""
-    async with asyncio.timeout(within_s):
-        while not condition():
-            await asyncio.sleep(0)
+# Some states last for only one turn of the supervisor's loop.
+until = functools.partial(waiting.until, within_s=30, every_s=0)
 
 
 def supervise(

@@ -15,21 +15,18 @@ import subprocess
 import sys
 import tempfile
 import textwrap
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from podwire.emulator.host.watched_process import has_ended
 from tests.support.builders import pod
 from tests.support.cluster.joined_programs import skip_without_namespaces
+from tests.support.harness import wait_for
 from tests.support.inner_pytest import ASYNCIO, PODWIRE, environment, run_pytest
 from tests.support.programs.image_archives import busybox_layer, image, save_docker
 from tests.support.upstream import server_directory
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 pytestmark = pytest.mark.e2e
 WAIT_S = 120
@@ -109,13 +106,6 @@ def leftovers(folder: Path) -> list[object]:
     for each in notes(folder, "pids"):
         left += [pid for pid in each if not has_ended(pid)]
     return left
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def test_each_run_has_its_own_fixtures_and_leaves_nothing(tmp_path: Path) -> None:
@@ -315,18 +305,22 @@ def test_nothing_survives_the_end_of_pytest(name: str, tmp_path: Path) -> None:
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     ) as process:
         try:
-            until(lambda: notes(tmp_path, "litter") or process.poll() is not None)
+            wait_for(
+                "a run begins",
+                lambda: notes(tmp_path, "litter") or process.poll() is not None,
+                WAIT_S,
+            )
             assert len(notes(tmp_path, "pids")[0]) >= 2
             assert leftovers(tmp_path)
         finally:
             os.killpg(process.pid, signal.Signals[name])
     if name != "SIGINT":  # after Ctrl-C, pytest itself waits for the cleanup
-        until(lambda: not leftovers(tmp_path))
+        wait_for("nothing is left", lambda: not leftovers(tmp_path), WAIT_S)
     assert leftovers(tmp_path) == []
     assert len(notes(tmp_path, "data removed")) == 1
     run_folder = Path(notes(tmp_path, "data")[0]).parents[1]
     assert run_folder.parent == Path(tempfile.gettempdir()).resolve()
-    until(lambda: not run_folder.exists())
+    wait_for("the folder is removed", lambda: not run_folder.exists(), WAIT_S)
 
 
 # A client repeats a request whose reply is lost, and the server counts it twice.

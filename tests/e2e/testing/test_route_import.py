@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 
 import pytest
@@ -14,6 +13,7 @@ from podwire.emulator.net.addr import Prefix
 from tests.e2e.testing.test_real_programs_ipv6 import NODE, dual_stack
 from tests.e2e.testing.test_runner import children
 from tests.support.cluster.joined_programs import skip_without_namespaces
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
 
@@ -37,12 +37,6 @@ class Pod:
         await self.ip(f"route add {prefix} {options}")
         await until(lambda: self.routes(prefix))
         return self.routes(prefix)[0]
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 @pytest.fixture

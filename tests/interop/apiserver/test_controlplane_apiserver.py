@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import random
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -35,11 +36,12 @@ from podwire.emulator.kube.client.resource import (
     SERVICES,
     Resource,
 )
+from tests.support import waiting
 from tests.support.apiserver.api_servers import TOKEN, api_server
 from tests.support.apiserver.kube_fakes import FakeKubelet
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
     from tests.support.apiserver.api_servers import RunningApiServer
@@ -49,15 +51,8 @@ NODE_NAMES = ("node-0", "node-1", "node-2")
 READY = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
 
 
-async def until(
-    condition: Callable[[], Awaitable[bool]], what: str, within_s: float = 60.0
-) -> None:
-    try:
-        async with asyncio.timeout(within_s):
-            while not await condition():
-                await asyncio.sleep(0.02)
-    except TimeoutError:
-        raise AssertionError(f"not within {within_s} s: {what}") from None
+# Each attempt is a request to the API server.
+until = functools.partial(waiting.until, every_s=0.02)
 
 
 class ControlPlaneSetup:

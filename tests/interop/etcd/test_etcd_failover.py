@@ -27,6 +27,7 @@ from tests.support.etcd.etcd_servers import (
     real_etcd_binary,
 )
 from tests.support.networks.flannel_kernel import RememberingKernel
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -40,12 +41,6 @@ LEASE_TTL_S = 8
 # flannel waits a minute after a renewal that failed: its leases must be longer, as its 24 h are.
 AGENT_TTL_S = 120
 SUBNETS = b"/coreos.com/network/subnets/"
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 class Traffic:

@@ -23,9 +23,10 @@ from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer
 from tests.support.networks.flannel_kernel import RememberingKernel
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
 REAL_ETCD = os.environ.get("PODWIRE_TEST_ETCD") or shutil.which("etcd")
@@ -114,12 +115,6 @@ async def running(*agents: Agent) -> AsyncIterator[list[asyncio.Task[None]]]:
         yield tasks
         for task in tasks:
             task.cancel()
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 async def test_thirty_concurrent_agents_never_share_a_subnet(etcd: str, tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ import podwire
 from podwire.emulator.net.addr import join_host_port
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -52,13 +53,15 @@ async def paste(cluster: Cluster, line: str) -> None:
             await sh(cluster, "node-0", command.removeprefix("podwire "))
 
 
-async def until(cluster: Cluster, source: str, address: str, *, works: bool) -> None:
+async def until_connections(cluster: Cluster, source: str, address: str, *, works: bool) -> None:
     """Wait until all connections succeed, or one fails."""
     host, _, port = address.rpartition(":")
     script = f"for i in 1 2 3 4; do nc -z -w 1 {host.strip('[]')} {port}; done"
-    async with asyncio.timeout(CONVERGENCE_S):
-        while ((await cluster.exec(source, "sh", "-ec", script)).exit_code == 0) != works:
-            await asyncio.sleep(2)
+
+    async def is_as_expected() -> bool:
+        return ((await cluster.exec(source, "sh", "-ec", script)).exit_code == 0) == works
+
+    await until(is_as_expected, within_s=CONVERGENCE_S, every_s=2)
 
 
 async def server(cluster: Cluster) -> str:
@@ -71,11 +74,11 @@ async def is_named_and_undone(
     """Check that a trace names the fault, and that its remedy repairs the connection."""
     target = target or await server(cluster)
     await paste(cluster, fault)
-    await until(cluster, source, target, works=False)
+    await until_connections(cluster, source, target, works=False)
     trace = await cluster.trace(source, target)
     assert [each for each in facts if each not in trace.cause] == [], (fault, trace.cause)
     await paste(cluster, trace.remedy.partition(": ")[2])
-    await until(cluster, source, target, works=True)
+    await until_connections(cluster, source, target, works=True)
 
 
 def test_a_mesh_with_ip_in_ip(tmp_path: Path) -> None:
@@ -150,7 +153,7 @@ def test_racks(tmp_path: Path) -> None:
         await cluster.wait("service/lb", "served")
         ingress = (await cluster.get("service/lb"))["status"]["loadBalancer"]["ingress"]
         target = f"{ingress[0]['ip']}:80"
-        await until(cluster, "client-0", target, works=True)
+        await until_connections(cluster, "client-0", target, works=True)
         fault = patch("bgpconfig", "default", serviceLoadBalancerIPs=None)
         fact = "lost spec.serviceLoadBalancerIPs"
         await is_named_and_undone(cluster, fault, fact, source="client-0", target=target)

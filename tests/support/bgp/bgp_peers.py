@@ -7,8 +7,8 @@ in ``bird2 bird gobgpd frr exabgp`` (see ``.ci/install-peers``).  All run unpriv
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import functools
 import os
 import pwd
 import shutil
@@ -19,8 +19,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.support import waiting
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
 PORT = 1790
 WAIT_S = 60.0
@@ -254,13 +256,8 @@ class Bird:
             self._child = None
 
 
-async def until(condition: Callable[[], object], what: str, within_s: float = WAIT_S) -> None:
-    """Wait for a condition; at the deadline, raise an AssertionError that names it."""
-    deadline = time.monotonic() + within_s
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {within_s} s: {what}")
-        await asyncio.sleep(0.02)
+# Many conditions start a peer's client, which blocks the loop.
+until = functools.partial(waiting.until, every_s=0.02)
 
 
 def bird2_config(

@@ -11,6 +11,7 @@ from podwire.emulator.cluster.multihost.link.enrollment import (
 )
 from podwire.emulator.cluster.multihost.link.identity import Identity, ensure_token, read_token
 from podwire.emulator.cluster.multihost.link.listener import listen
+from tests.support.waiting import until
 
 
 class FirstMachine:
@@ -86,12 +87,6 @@ async def first_machine(directory):
         # The last steps of the TLS shutdowns.
         for _ in range(20):
             await asyncio.sleep(0)
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.002)
 
 
 def install_files(pki, files):

@@ -14,6 +14,7 @@ from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.net.kernel_timers import SingleKernelTimer
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -53,9 +54,7 @@ class BridgedPods:
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait for a condition."""
-        async with asyncio.timeout(LIMIT_S):
-            while not condition():
-                await asyncio.sleep(0.01)
+        await until(condition, within_s=LIMIT_S, every_s=0.01)
 
     async def close(self) -> None:
         """Stop what still runs."""

@@ -30,6 +30,7 @@ from podwire.emulator.testing.serving import crash, stragglers
 from podwire.emulator.testing.serving.crash_hooks import prepared_for_crashes
 from podwire.emulator.testing.serving.threads import threads_in_pods
 from podwire.emulator.testing.simulation.simulation import Simulation
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -81,11 +82,6 @@ def in_virtual_time(check: Callable[[Pod], Awaitable[None]]) -> None:
 @pytest.fixture(params=[in_real_time, in_virtual_time])
 def run(request: pytest.FixtureRequest) -> Any:
     return request.param
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await asyncio.sleep(0.002)
 
 
 async def enter(lock: Any) -> None:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.client.resource import NODES, PODS
-from tests.generated.kubelet.services.testbed import HOSTS, NAMESPACE, OTHER_PORT, PORT, until
+from tests.generated.kubelet.services.testbed import HOSTS, NAMESPACE, OTHER_PORT, PORT, until_true
 from tests.generated.kubelet.services.traffic import http_get
 
 if TYPE_CHECKING:
@@ -203,7 +203,7 @@ async def proxy_health(bed: Testbed, see: Observer) -> None:
     taint = {"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}
     for label, taints, status in (("tainted", [taint], "503"), ("untainted", [], "200")):
         await bed.api.patch(NODES, "", host.node, {"spec": {"taints": taints}})
-        await until(has_status, status)
+        await until_true(has_status, status)
         for path in ("/healthz", "/livez", "/"):
             await see.http(f"{label}, {path}", address, path)
 
@@ -248,7 +248,7 @@ async def session_affinity_timeout(bed: Testbed, see: Observer) -> None:
         found.add((await see.open(service.address, "TCP").request()).text)
         return len(found) > 1
 
-    await until(has_moved)
+    await until_true(has_moved)
     see.note("with pauses", " ".join(sorted(found)))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import dns.message
 
@@ -12,6 +12,7 @@ from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, PODS, S
 from tests.generated.kubelet.clusters import IMAGE
 from tests.generated.kubelet.real_network import POD_VARIABLE
 from tests.generated.kubelet.services.traffic import Flow, dns_exchange, serve
+from tests.support import waiting
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from tests.generated.kubelet.clusters import JudgedCluster
     from tests.generated.kubelet.services.traffic import Address
 
-T = TypeVar("T")
 
 NAMESPACE: Final = "default"
 DOMAIN: Final = f"{NAMESPACE}.svc.cluster.local"
@@ -35,13 +35,9 @@ POLL_S: Final = 0.5
 PATIENCE_S: Final = 240.0
 
 
-async def until(check: Callable[..., Awaitable[T]], *args: Any) -> T:
+async def until_true(check: Callable[..., Awaitable[object]], *args: Any) -> Any:
     """Repeat a check until its result is true."""
-    async with asyncio.timeout(PATIENCE_S):
-        while True:
-            if result := await check(*args):
-                return result
-            await asyncio.sleep(POLL_S)
+    return await waiting.until(lambda: check(*args), within_s=PATIENCE_S, every_s=POLL_S)
 
 
 class Pod(NamedTuple):
@@ -98,7 +94,7 @@ class Testbed:
             status = (await self.api.get(PODS, NAMESPACE, name))["status"]
             return status.get("podIP", "") if status["phase"] == "Running" else ""
 
-        pod = self.pods[name] = Pod(await until(address), node, self.cluster.network(name))
+        pod = self.pods[name] = Pod(await until_true(address), node, self.cluster.network(name))
         self.names[pod.ip] = name
         for port in (PORT, OTHER_PORT):
             await serve(pod.network, name, port, self.stack)
@@ -144,9 +140,9 @@ class Testbed:
                 marker = await self.add_service(
                     f"marker-{self._rounds}", self.endpoint("near", hostname="near")
                 )
-                await until(self._resolves, f"near.{marker.name}.{DOMAIN}")
+                await until_true(self._resolves, f"near.{marker.name}.{DOMAIN}")
                 for pod in ("client", "far"):
-                    await until(self._reaches, pod, marker.address)
+                    await until_true(self._reaches, pod, marker.address)
 
     async def _resolves(self, name: str) -> bool:
         return bool((await self.query(dns.message.make_query(name, "A"))).answer)
@@ -210,7 +206,7 @@ class Service:
             ]
             return matches == [True]
 
-        await until(is_listed)
+        await until_true(is_listed)
 
     def _slice(self, endpoints: tuple[str | Object, ...], port: int) -> Object:
         entries = [

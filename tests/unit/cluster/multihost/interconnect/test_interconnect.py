@@ -30,8 +30,9 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.core.peer_uid import PeerAdmission
 from podwire.emulator.net.udp.held_ports import hold_port
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
-from tests.support.cluster.links import install_files, until
+from tests.support.cluster.links import install_files
 from tests.support.loopback import OWN_PREFIX, OWN_RANGE
+from tests.support.waiting import until
 
 HOST = {name: f"{OWN_PREFIX}.1.{at}" for at, name in enumerate("abc", 1)}
 VXLAN, KUBELET = 8472, 10250

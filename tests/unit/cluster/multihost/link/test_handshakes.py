@@ -18,7 +18,8 @@ from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind
 from podwire.emulator.cluster.multihost.link.identity import ensure_token, new_context, new_token
 from podwire.emulator.cluster.multihost.link.streams import splice
 from podwire.emulator.cluster.state.authority import Authority
-from tests.support.cluster.links import FirstMachine, first_machine, until
+from tests.support.cluster.links import FirstMachine, first_machine
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -11,7 +11,8 @@ from podwire.emulator.cluster.multihost.link import frames
 from podwire.emulator.cluster.multihost.link import link as link_module
 from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind, encode
 from podwire.emulator.cluster.multihost.link.streams import WINDOW_BYTES
-from tests.support.cluster.links import first_machine, until
+from tests.support.cluster.links import first_machine
+from tests.support.waiting import until
 
 
 @pytest.fixture
