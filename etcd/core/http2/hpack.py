@@ -2,6 +2,9 @@
 
 The decoder is complete.  The encoder uses only literals without indexing and the static table, so
 that a block depends only on its headers: it can be encoded once and sent many times.
+
+The ``hpack`` package is too slow to replace this module: grpc-go sends a new ``grpc-timeout`` with
+each call that has a deadline, so no cache helps, and decoding is a large part of a put's cost.
 """
 
 from __future__ import annotations
