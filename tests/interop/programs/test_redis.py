@@ -30,6 +30,7 @@ from tests.support.programs.redis_replies import (
     answered,
     real_server,
 )
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -97,14 +98,19 @@ async def ask(port: int, *words: str) -> str:
         await writer.wait_closed()
 
 
-async def until(port: int, wanted: str, *words: str) -> None:
+async def until_reply(port: int, wanted: str, *words: str) -> None:
     found = ""
+
+    async def has_replied() -> bool:
+        nonlocal found
+        found = await ask(port, *words)
+        return wanted in found
+
     try:
-        async with asyncio.timeout(DEADLINE_S):
-            while wanted not in (found := await ask(port, *words)):
-                await asyncio.sleep(0.05)
-    except TimeoutError:
-        pytest.fail(f"{words}: no {wanted!r} in {found}")
+        await until(has_replied, within_s=DEADLINE_S, every_s=0.05)
+    except AssertionError as error:
+        error.add_note(f"{words}: no {wanted!r} in {found}")
+        raise
 
 
 @contextlib.asynccontextmanager
@@ -154,7 +160,7 @@ async def test_a_real_replica_follows_the_emulated_master() -> None:
         for words in FILL:
             await ask(port, *words)
         with real_server(SERVER, "--replicaof", "127.0.0.1", str(port)) as replica:
-            await until(replica, "master_link_status:up", "INFO", "replication")
+            await until_reply(replica, "master_link_status:up", "INFO", "replication")
             for words in READ:
                 assert await ask(replica, *words) == await ask(port, *words), words
             for words in (
@@ -174,7 +180,7 @@ async def test_a_real_replica_follows_the_emulated_master() -> None:
             # A short interruption: the real replica asks for the rest only.
             assert await ask(port, "CLIENT", "KILL", "TYPE", "replica") == "(integer) 1"
             await ask(port, "SET", "last", "2")
-            await until(replica, "2", "GET", "last")
+            await until_reply(replica, "2", "GET", "last")
 
 
 async def test_a_real_replica_finds_its_master_again() -> None:
@@ -182,10 +188,10 @@ async def test_a_real_replica_finds_its_master_again() -> None:
     with real_server(SERVER, "--replicaof", "127.0.0.1", str(port)) as replica:
         async with own_server(port):
             await ask(port, "SET", "a", "1")
-            await until(replica, "1", "GET", "a")
-        await until(replica, "master_link_status:down", "INFO", "replication")
+            await until_reply(replica, "1", "GET", "a")
+        await until_reply(replica, "master_link_status:down", "INFO", "replication")
         async with own_server(port) as log:
-            await until(replica, "(nil)", "GET", "a")
+            await until_reply(replica, "(nil)", "GET", "a")
             assert any("asks for synchronization" in line for line in log)
 
 
@@ -195,7 +201,7 @@ async def test_the_emulated_replica_follows_a_real_master() -> None:
         for words in FILL:
             await ask(master, *words)
         async with own_server(port, "--replicaof", "127.0.0.1", str(master)) as log:
-            await until(port, "master_link_status:up", "INFO", "replication")
+            await until_reply(port, "master_link_status:up", "INFO", "replication")
             for words in READ:
                 assert await ask(port, *words) == await ask(master, *words), words
             await ask(master, "SPOP", "words")
@@ -207,7 +213,7 @@ async def test_the_emulated_replica_follows_a_real_master() -> None:
             assert f"slave0:ip=127.0.0.1,port={port},state=online" in state
             assert await ask(master, "CLIENT", "KILL", "TYPE", "replica") == "(integer) 1"
             await ask(master, "SET", "last", "2")
-            await until(port, "2", "GET", "last")
+            await until_reply(port, "2", "GET", "last")
             assert any("Successful partial resynchronization" in line for line in log)
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.diagnosis.core.routing.detours import relays_between
-from tests.support.cluster.detours import line, start_ends, until
+from tests.support.cluster.detours import line, start_ends, until_evidence
 from tests.support.cluster.diagnosis import sh
 
 if TYPE_CHECKING:
@@ -71,8 +71,8 @@ async def test_links_that_no_injected_fault_breaks(podwire_cluster: Cluster) -> 
     detour = "so the pods' packets go through node-2."
 
     async def until_rerouted() -> None:
-        await until(cluster, lambda found: relays_between(found, "node-0", "node-1"))
-        await until(cluster, lambda found: relays_between(found, "node-1", "node-0"))
+        await until_evidence(cluster, lambda found: relays_between(found, "node-0", "node-1"))
+        await until_evidence(cluster, lambda found: relays_between(found, "node-1", "node-0"))
 
     await sh(cluster, "node-0", f"iptables -I INPUT -s {NODE_1} -j DROP")
     await until_rerouted()
@@ -89,7 +89,9 @@ async def test_links_that_no_injected_fault_breaks(podwire_cluster: Cluster) -> 
     assert (finding.kind, finding.cause) == ("link-broken", f"{broken}, {detour}")
 
     await sh(cluster, "node-0", f"ip route del {NODE_1}/32")
-    await until(cluster, lambda found: not any(x["link_problems"] for x in found.nodes.values()))
+    await until_evidence(
+        cluster, lambda found: not any(x["link_problems"] for x in found.nodes.values())
+    )
     assert await cluster.diagnose() == []
 
 
@@ -98,7 +100,7 @@ async def test_dropped_probes_are_no_evidence_of_lost_pod_traffic(podwire_cluste
     cluster = podwire_cluster
     await start_ends(cluster, "node-1")
     await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 7946 -j DROP")
-    await until(cluster, lambda found: len(found.nodes["node-1"]["link_problems"]) == 2)
+    await until_evidence(cluster, lambda found: len(found.nodes["node-1"]["link_problems"]) == 2)
     assert (await cluster.trace("client", "web:80")).delivered
     (finding,) = await cluster.diagnose()
     assert finding.effects[0].endswith("none exists, and the pods' packets take the direct path.")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.map.core.details import _detours_table
-from tests.support.cluster.detours import start_ends, until
+from tests.support.cluster.detours import start_ends, until_evidence
 from tests.support.cluster.diagnosis import evidence_of
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ async def test_a_faster_relay_is_explained_and_is_no_fault(podwire_cluster: Clus
     await start_ends(cluster, "node-2")
     async with cluster.impair("node-0", "node-2", delay="20ms"):
         before = [finding.kind for finding in await cluster.diagnose()]
-        await until(
+        await until_evidence(
             cluster, lambda found: sum(len(x["detours"]) for x in found.nodes.values()) == 2
         )
         traced = await cluster._machines.trace(
@@ -38,5 +38,5 @@ async def test_a_faster_relay_is_explained_and_is_no_fault(podwire_cluster: Clus
         assert re.search(REASON, str(_detours_table("node-0", await evidence_of(cluster))))
         assert cluster._machines._node("node-0").node.services.pods.faults() == []
         assert [finding.kind for finding in await cluster.diagnose()] == before
-    await until(cluster, lambda found: not any(x["detours"] for x in found.nodes.values()))
+    await until_evidence(cluster, lambda found: not any(x["detours"] for x in found.nodes.values()))
     assert not await cluster.diagnose()

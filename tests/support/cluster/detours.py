@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
 from tests.support.builders import pod
 from tests.support.cluster.diagnosis import CONVERGENCE_S, evidence_of
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -24,12 +24,15 @@ async def start_ends(cluster: Cluster, far: str) -> str:
     return str((await cluster.wait("pod/web"))["status"]["podIP"])
 
 
-async def until(cluster: Cluster, holds: Callable[[Evidence], object]) -> Evidence:
+async def until_evidence(cluster: Cluster, holds: Callable[[Evidence], object]) -> Evidence:
     """Return the first evidence for which a condition holds."""
-    async with asyncio.timeout(CONVERGENCE_S):
-        while not holds(evidence := await evidence_of(cluster)):
-            await asyncio.sleep(1)
-    return evidence
+
+    async def matching() -> Evidence | None:
+        evidence = await evidence_of(cluster)
+        return evidence if holds(evidence) else None
+
+    found: Evidence = await until(matching, within_s=CONVERGENCE_S, every_s=1)
+    return found
 
 
 @contextlib.asynccontextmanager
@@ -54,4 +57,4 @@ async def line(cluster: Cluster) -> AsyncGenerator[Evidence]:
     async with contextlib.AsyncExitStack() as cuts:
         for at, name in enumerate(names[:-2]):
             await cuts.enter_async_context(cluster.cut(name, ",".join(names[at + 2 :])))
-        yield await until(cluster, has_converged)
+        yield await until_evidence(cluster, has_converged)
