@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.released.checkout import THIS, Checkout, export, wait_until
-from tests.support.terminals import block
+from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -57,7 +57,7 @@ def test_down_needs_no_restart(tmp_path: Path) -> None:
 
 def test_a_separately_started_component_causes_the_same_request(tmp_path: Path) -> None:
     old, new = Checkout(export(RELEASE), tmp_path), Checkout(THIS, tmp_path)
-    net, screen = f"{block()}.5", tmp_path / "controlplane.screen"
+    net, screen = f"{OWN_PREFIX}.5", tmp_path / "controlplane.screen"
     etcd = f"http://{net}.51:2379"
     with (
         old.running("etcd", f"--data-dir={tmp_path}/etcd", f"--listen-client-urls={etcd}"),
