@@ -173,9 +173,13 @@ class FaultState:
             )
         ]
 
-    @property
-    def active(self) -> tuple[ActiveFault, ...]:
-        """The faults, each with the pods that it affects and their primary addresses."""
+    def active(self, unresponsive: Iterable[str] = ()) -> tuple[ActiveFault, ...]:
+        """Return the faults, each with the pods that it affects and their primary addresses.
+
+        ``unresponsive`` are the nodes that may have pods but cannot report them.  Unless each has
+        reported before, no target counts as unmatched.
+        """
+        is_known = bool(self.reports) and all(name in self.reports for name in unresponsive)
         members = sorted(self.members().values(), key=lambda member: member.pod)
         is_ipv6 = {member.pod: ":" in member.address for member in reversed(members)}
         members = [each for each in members if is_ipv6[each.pod] == (":" in each.address)]
@@ -190,8 +194,7 @@ class FaultState:
                 for member in members
                 if target in member.targets
             )
-            # Without any report, it is unknown which pods match.
-            named = targets if self.reports and isinstance(fault, LinkFault) else ()
+            named = targets if is_known and isinstance(fault, LinkFault) else ()
             unmatched = (str(t) for t in named if t.kind != MACHINE and t not in matched)
             found.append(ActiveFault(fault, tuple(pods), tuple(dict.fromkeys(unmatched))))
         return tuple(found)

@@ -28,7 +28,7 @@ async def active_faults(status: ClusterStatus) -> Sequence[ActiveFault]:
         return ()
     from podwire.emulator.cluster.client.faults import injector_of
 
-    return (await injector_of(status).state()).active
+    return await injector_of(status).active_faults()
 
 
 async def with_all_faults(status: ClusterStatus) -> ClusterStatus:

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.faults.targets import ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.faults import Fault
+    from podwire.emulator.net.topology import ActiveFault
 
 # A node starts within a second or two; many nodes on a busy host take longer.
 START_TIMEOUT_S: Final = 60.0
@@ -76,6 +77,11 @@ class Injector(Planner):
         if pod_links(state.faults):
             state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
         return state
+
+    async def active_faults(self) -> tuple[ActiveFault, ...]:
+        """Return the faults of links and programs, each with the pods that it affects."""
+        nodes = {each["name"] for each in self._status["nodes"]}
+        return (await self.state()).active(nodes & self._unresponsive())
 
     async def act(self, kind: FaultKind, link: LinkFault) -> int:
         """Apply an action to the connections of a link, and return how many it affected."""
@@ -229,10 +235,15 @@ class Injector(Planner):
         """Return the control addresses of the machines that cannot respond."""
         entries = entries_of(self._status)
         stopped = {name for name, fault in self._failed.items() if fault.kind != SLOW}
-        stopped |= {each["name"] for each in entries if "lost" in each}
-        outages = outages_of(self._status)
-        stopped |= {name for name in outages if outages[name]["state"] == "frozen"}
+        stopped |= self._unresponsive()
         return [each.get("control", "") for each in entries if each["name"] in stopped]
+
+    def _unresponsive(self) -> set[str]:
+        """Return the names of the machines that may be running, but cannot respond."""
+        names = {name for name, fault in self._failed.items() if fault.kind == HANG}
+        names |= {each["name"] for each in entries_of(self._status) if "lost" in each}
+        outages = outages_of(self._status)
+        return names | {name for name in outages if outages[name]["state"] == "frozen"}
 
 
 def is_of_machine(fault: Fault) -> TypeGuard[ProcessFault]:

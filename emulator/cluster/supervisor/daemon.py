@@ -28,7 +28,7 @@ from podwire.emulator.cluster.supervisor.channel import READ_BYTES, Reassembler,
 from podwire.emulator.cluster.supervisor.component_state import RESTART, ComponentState
 from podwire.emulator.cluster.supervisor.fault_times import FaultTimes
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
-from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
+from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, hung_nodes, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
 from podwire.emulator.cluster.supervisor.node_changes import SERVERS, STOP_GRACE_S, ProcessChanges
 from podwire.emulator.cluster.supervisor.process_faults import (
@@ -543,15 +543,17 @@ class Supervisor:
     def _own_faults(self) -> list[Fault]:
         """Return the active faults, except those of other machines' components."""
         injected = [each.injected for each in self.components.values() if each.injected is not None]
-        return [*(each.fault for each in self.faults.active), *injected]
+        return [*self.faults.faults, *injected]
 
     def _observe(self) -> Topology:
         states, remote = self._others.states() if self._others else ({}, [])
-        faults = [*self.faults.active, *remote]
+        failed = [*remote]
         for name, component in self.components.items():
             states[name] = self.state_of(component)
             if component.injected is not None:
-                faults.append(ActiveFault(component.injected))
+                failed.append(ActiveFault(component.injected))
+        hung = hung_nodes(self.plan, (each.fault for each in failed))
+        faults = [*self.faults.active(hung), *failed]
         return with_state(self._with_laptop().topology, states, faults)
 
     def status(self) -> ClusterStatus:

@@ -12,9 +12,11 @@ from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, ProcessFault
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.fault_times import FaultTimes
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net import events
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import ActiveFault, State, Topology
 
 _FAULT_STATES: Final[Mapping[str, State]] = {
@@ -41,6 +43,13 @@ def with_state(
         for each in topology.machines
     )  # fmt: skip
     return replace(topology, machines=machines, faults=faults)
+
+
+def hung_nodes(plan: ClusterPlan, faults: Iterable[Fault]) -> set[str]:
+    """Return the names of the nodes that these faults suspend as a whole."""
+    hangs = (each for each in faults if isinstance(each, ProcessFault) and each.kind == HANG)
+    hung = {each.machine for each in hangs if not each.program}
+    return {name for name in hung if any(node.spec.name == name for node in plan.all_nodes)}
 
 
 class LiveTopology:

@@ -69,7 +69,7 @@ class VirtualSupervisor:
         return []
 
     def _active(self) -> list[Fault]:
-        return [*(each.fault for each in self._faults.active), *self._failed.values()]
+        return [*self._faults.faults, *self._failed.values()]
 
     def _observe(self) -> Topology:
         states: dict[str, State] = {
@@ -78,5 +78,5 @@ class VirtualSupervisor:
             if not (each.is_ready and each.host.is_up)
         }
         states |= {name: "stopping" for name, each in self._components.items() if each.is_leaving}
-        faults = (*self._faults.active, *map(ActiveFault, self._failed.values()))
+        faults = (*self._faults.active(), *map(ActiveFault, self._failed.values()))
         return with_state(self._plan().topology, states, faults)

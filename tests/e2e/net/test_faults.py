@@ -175,6 +175,20 @@ def test_a_crash_closes_bgp_sessions_immediately_and_lasts_until_healed(cluster:
     assert cluster.node("node-1", "hostname").out == "node-1\n"
 
 
+def test_a_pod_on_a_hung_node_is_not_reported_as_missing(cluster: Podwire) -> None:
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(pod("near", "node-1")))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/near", "--timeout=60s")
+    cluster.podwire("hang", "node-1")
+    cluster.podwire("cut", "pod/near")
+    status = cluster.status()
+    cluster.podwire("heal", "node-1")
+    cluster.podwire("heal", "pod/near")
+    cluster.kubectl("delete", "pod/near", "--now")
+    for faults in (status["cuts"], status["topology"]["faults"]):
+        [cut] = (each for each in faults if "near" in json.dumps(each))
+        assert "unmatched" not in cut
+
+
 def test_a_hung_node_resumes_and_a_powered_off_node_restarts(cluster: Podwire) -> None:
     before = node(cluster, "node-1")
     cluster.podwire("hang", "node-1")

@@ -268,10 +268,10 @@ def test_late_messages_are_ignored_and_the_newer_claim_of_an_address_wins() -> N
     state.merge(faults_message(1, ()))
     failed = Report("node-0", 5, (Member("10.2.0.2", "default/web", (web,)),))
     state.merge({"reports": [failed.to_json(), Report("node-0", 4).to_json()]})
-    assert [each.pods for each in state.active] == [(("default/web", "10.2.0.2"),), ()]
+    assert [each.pods for each in state.active()] == [(("default/web", "10.2.0.2"),), ()]
     heir = Report("node-1", 6, (Member("10.2.0.2", "default/other", ()),))
     state.merge({"reports": [heir.to_json()]})
-    assert [each.pods for each in state.active] == [(), ()]
+    assert [each.pods for each in state.active()] == [(), ()]
 
 
 async def test_a_message_that_waited_for_a_suspended_node_is_applied() -> None:
