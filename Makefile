@@ -217,10 +217,10 @@ search-examples: setup
 # One process, because some of the selected tests may be serial.  JOBS=N starts workers.
 affected: BASE ?= HEAD
 affected: JOBS ?= 1
-affected: HYPOTHESIS_PROFILE = whole
-affected: setup ## Run the tests of what changed since a commit [BASE=HEAD] [JOBS=1]
-	@files=$$($(BIN)/python -m tools.suite.affected "$(BASE)") && \
-	  { [ -z "$$files" ] || $(PYTEST) $(call workers,$(JOBS)) $$files; }
+affected: SLOW ?= 0
+affected: setup ## Run the fast tests of a change, and list the slower ones [BASE=HEAD] [SLOW=1]
+	@$(BIN)/python -m tools.suite.affected --slow="$(SLOW)" -- "$(BASE)" \
+	  $(PYTEST) $(call workers,$(JOBS))
 
 test-released: setup ## Run the releases' own examples and API tests against this tree
 	$(BIN)/python -m tests.released.suites $(PYTEST_ARGS)

@@ -4,6 +4,8 @@
 - ``counts.py``, a pytest plugin, passes it the outcomes of a step's tests.
 - ``shards.py``, another plugin, runs a share of the test files.
 - ``one_process.py``, a third, keeps tests that start processes out of the fast tiers.
-- ``affected.py`` lists the test files that belong to the changes since a commit.
-- ``related.py`` finds the tests of a package, also for ``make mutants``.
+- ``affected.py`` runs and lists the tests of the changes since a commit.  ``changes.py`` reads
+  those, ``ranking.py`` orders the tests by their relation to them, and ``selection.py`` chooses.
+- ``recall.py`` measures that choice on past commits.
+- ``related.py`` finds the tests of a package for ``make mutants``.
 """

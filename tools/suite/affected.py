@@ -1,108 +1,129 @@
-"""Lists the test files of the changes since a commit: ``python -m tools.suite.affected COMMIT``.
+"""Runs and lists the tests of the changes since a commit, as ``selection.py`` chooses them.
 
-A changed file selects these, in all tiers:
-
-- A test file selects itself, and a module of the tests selects the test files that import it,
-  directly or not.
-- A source file selects the tests of its package (``related.py``).  Tests of whole clusters import
-  little, so those with the package's name in their path count too.
-- Any other file selects the tests that mention its name.  Data or a ``conftest.py`` among the
-  tests also selects the tests around it.
-- Every change selects ``tests/unit/completeness``.  Its tests compare lists that must agree, such
-  as the cluster file's fields and their checks, and do not import the code that extends a list.
-  A test of that kind belongs there if it starts no process.
-
-This is an estimate: a change of a lower layer can break tests that it does not select.
+``python -m tools.suite.affected COMMIT`` prints the paths of both kinds, one on each line.  With a
+pytest command after ``--``, it prints the list for a reader, and runs the others with that command.
+It needs only the standard library.
 """
 
 from __future__ import annotations
 
+import argparse
+import os
 import re
+import shlex
 import sys
+import textwrap
+from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from tools.suite import related
+from tools.suite import changes, related
+from tools.suite.ranking import Suite
+from tools.suite.selection import select
 
-SUITE: Final = ("tests", "examples")
-COMPLETENESS: Final = Path("tests/unit/completeness")
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
-
-def changed_files(commit: str) -> list[Path]:
-    """Return the files that differ from a commit, including deleted and untracked ones."""
-    names = related.git(
-        "diff", "-z", "--name-only", "--no-renames", "--end-of-options", commit, "--"
-    )
-    names += related.git("ls-files", "-z", "--others", "--exclude-standard")
-    return [Path(name) for name in names.split("\0") if name]
-
-
-def affected_tests(changed: list[Path]) -> list[Path]:
-    """Return the test files that some changed files select."""
-    tests = _test_files()
-    sources = [path for path in changed if path.parts[0] in related.SOURCE]
-    modules = [path for path in changed if path.parts[0] == "tests" and path.suffix == ".py"]
-    selected = {*changed, *related.tests_of_packages(sources, tests), *_importers(modules)}
-    if changed:
-        selected.update(test for test in tests if test.is_relative_to(COMPLETENESS))
-    for path in changed:
-        if path in sources:
-            selected.update(_named_after_package(path, tests))
-        elif path.name == "conftest.py":
-            selected.update(_around(path, tests))
-        elif path not in modules and path not in tests:
-            selected.update(test for test in tests if path.name in test.read_text())
-            selected.update(_around(path, tests))
-    return [test for test in tests if test in selected]
+# The targets that check what pytest's files do not, or not alone, and the files that need them.
+TARGETS: Final = {
+    "check": ("Makefile", "pyproject.toml", "locks/*", "tests/conftest.py"),
+    "wording docs": ("*.md", "mkdocs.yml", "docs/*"),
+    "dashboard-types": ("*.js", "tools/dashboard-types/*"),
+    "test-compose": ("*compose.yaml", "Dockerfile", "tests/compose/*", "examples/compose-tests/*"),
+    "test-chart": ("chart/*", "tests/chart/*"),
+}
+MAX_IN_COMMAND: Final = 5
+WIDTH: Final = 100
 
 
-def _test_files() -> list[Path]:
-    """Return the files that a plain ``pytest`` collects."""
+def describe(listed: list[Path], pytest: str) -> str:
+    """Return the tests' names by directory, and a command that runs the first of them."""
+    closest = " \\\n    ".join(shlex.quote(str(test)) for test in listed[:MAX_IN_COMMAND])
+    lines = [
+        f"Related test files that are not run: {len(listed)}. The closest come first.",
+        *_by_directory(listed),
+        "Add SLOW=1 to run them too, or run the closest:",
+        f"  {pytest} {closest}",
+    ]
+    return "\n".join(lines)
+
+
+def _by_directory(tests: list[Path]) -> list[str]:
+    names: dict[Path, list[str]] = {}
+    for test in tests:
+        names.setdefault(test.parent, []).append(test.stem.removeprefix("test_"))
+    wrapper = textwrap.TextWrapper(WIDTH, initial_indent="  ", subsequent_indent="      ")
+    return [wrapper.fill(f"{directory}: {', '.join(names[directory])}") for directory in names]
+
+
+def targets_for(changed: Collection[Path]) -> list[str]:
+    """Return the other targets of the Makefile that some changed files need."""
+    return [
+        target
+        for target, patterns in TARGETS.items()
+        if any(fnmatchcase(str(path), pattern) for path in changed for pattern in patterns)
+    ]
+
+
+def _read_suite() -> Suite:
+    files = (file for directory in related.SUITE for file in Path(directory).rglob("*.py"))
+    return Suite({file: file.read_text(errors="replace") for file in files})
+
+
+def _collected(tests: list[Path]) -> list[Path]:
+    """Leave out the files that a plain ``pytest`` ignores, which need a runner of their own."""
     ignored = re.findall(r"--ignore=(\S+)", Path("pyproject.toml").read_text())
-    files = (file for directory in SUITE for file in Path(directory).rglob("test_*.py"))
-    return sorted(file for file in files if not any(map(file.is_relative_to, ignored)))
+    return [test for test in tests if not any(map(test.is_relative_to, ignored))]
 
 
-def _importers(modules: list[Path]) -> set[Path]:
-    found, newest = set(modules), set(modules)
-    while newest:
-        names = [related.dotted(path.with_suffix("")) for path in newest]
-        others = set(Path("tests").rglob("*.py")) - found
-        newest = {file for file in others if related.imports(file, names, "")}
-        found |= newest
-    return found
+def _pytest() -> str:
+    """Return the pytest of this environment, for pasting."""
+    return shlex.quote(os.path.relpath(Path(sys.executable).with_name("pytest")))
 
 
-def _named_after_package(source: Path, tests: list[Path]) -> list[Path]:
-    """Return the tests that are named after a component, such as ``flannel`` or ``etcd``."""
-    component = source.parts[0 if source.parts[0] == "etcd" else 1].removesuffix(".py")
-    word = re.compile(rf"[/_]{re.escape(component)}[/_.]")
-    return [test for test in tests if test.parts[1] != "unit" and word.search(test.as_posix())]
+def _parse(words: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="make affected")
+    parser.add_argument("--slow", default="0")
+    parser.add_argument("commit")
+    parser.add_argument("command", nargs="*")
+    return parser.parse_args(words)
 
 
-def _around(path: Path, tests: list[Path]) -> list[Path]:
-    """Return the tests of the closest directory that has some, other than the repository's root."""
-    for directory in path.parents[:-1]:
-        if found := [test for test in tests if test.is_relative_to(directory)]:
-            return found
-    return []
-
-
-def main(commit: str) -> int:
-    """Print the test files; return the exit code."""
-    try:
-        changed = changed_files(commit)
-    except related.ScopeError as error:
-        print(f"cannot compare with {commit!r} ({error}); set BASE to a commit", file=sys.stderr)
+def main(words: list[str]) -> int:
+    """Return the exit code, unless the command replaces this process."""
+    args = _parse(words)
+    if args.slow not in ("0", "1"):
+        print(f"SLOW={args.slow!r} is invalid; set SLOW=1 to run the listed tests", file=sys.stderr)
         return 2
-    tests = affected_tests(changed)
-    print(
-        f"Changed files since {commit}: {len(changed)}. Their test files: {len(tests)}.",
-        file=sys.stderr,
-    )
-    print(*tests, sep="\n")
+    try:
+        changed = changes.since(args.commit)
+    except related.ScopeError as error:
+        problem = f"cannot compare with {args.commit!r} ({error}); set BASE to a commit"
+        print(problem, file=sys.stderr)
+        return 2
+    selection = select(changed, _read_suite())
+    run, listed = selection.run, _collected(selection.listed)
+    ignored = [test for test in selection.listed if test not in listed]
+    if not args.command:
+        sys.stdout.writelines(f"{test}\n" for test in run + listed + ignored)
+        return 0
+
+    if args.slow == "1":
+        run, listed = run + listed, []
+    if listed:
+        print(describe(listed, _pytest()))
+    if ignored:
+        print(
+            "Related test files that have a runner of their own:", *_by_directory(ignored), sep="\n"
+        )
+    if targets := targets_for(changed):
+        print(f"These changes also need: make {' '.join(targets)}")
+    print(f"Changed files since {args.commit}: {len(changed)}. Test files to run: {len(run)}.")
+    if run:
+        sys.stdout.flush()
+        os.execvp(args.command[0], [*args.command, *map(str, run)])
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(sys.argv[1:]))

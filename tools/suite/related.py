@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
+# The directories that are imported as subpackages of ``podwire``.
 SOURCE: Final = ("emulator", "agents", "etcd")
+SUITE: Final = ("tests", "examples")
 
 _FROM_IMPORT: Final = re.compile(r"^from (\S+) import (\([^)]*|.*)", re.MULTILINE)
 
@@ -68,7 +70,8 @@ def imports(file: Path, modules: Collection[str], prefix: str) -> bool:
 
 
 def git(*arguments: str) -> str:
-    result = subprocess.run(["git", *arguments], capture_output=True, text=True, check=False)
+    command = ["git", *arguments]
+    result = subprocess.run(command, capture_output=True, errors="replace", check=False)
     if result.returncode:
         raise ScopeError(result.stderr.strip())
     return result.stdout
