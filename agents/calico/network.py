@@ -129,7 +129,7 @@ class Calico(CalicoNetworkSettings):
         """The DaemonSet calico-node."""
         from podwire.agents.calico.node.system_pod import system_pod
 
-        return system_pod(self.autodetection, self.ip_families, self.pod_cidr6)
+        return system_pod(self)
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:

@@ -61,6 +61,8 @@ class FirstPool(NamedTuple):
     ipip_mode: str
     vxlan_mode: str
     nat_outgoing: bool
+    node_selector: str = "all()"
+    disable_bgp_export: bool = False
 
 
 @dataclass(frozen=True)

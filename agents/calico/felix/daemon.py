@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from dataclasses import field
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.felix.core.apply import Dataplane
@@ -62,8 +63,8 @@ class FelixConfig:
     vxlan_source_ports: tuple[int, int] = (0, 0)
     min_sync_s: float = 0.02
     resync_s: float = 30.0
-    # FELIX_IPINIPMTU and FELIX_VXLANMTU.
-    tunnel_mtu: int = 0
+    # The fields of FelixConfigurations that the environment overrides.
+    overrides: dict[str, object] = field(default_factory=dict)
     # Gets the dataplane of a run when that has programmed the kernel.
     on_programmed: Callable[[Dataplane], None] = lambda dataplane: None
     version: int = 4
@@ -243,7 +244,7 @@ class _Felix:
         nic = ns.devices.get(self._config.nic)
         addresses = tuple(sorted({each.ip for each in ns.addrs(version=self._config.version)}))
         mtu = nic.mtu if nic is not None else 1500
-        return Host(self._config.nic, mtu, addresses, self._config.tunnel_mtu)
+        return Host(self._config.nic, mtu, addresses, self._config.overrides)
 
     def _log_error(self, text: str) -> None:
         """Log an error; a repeated one only at level DEBUG."""

@@ -25,6 +25,7 @@ from podwire.agents.calico.felix.core.state_reader import PREFIXES as FELIX_PREF
 from podwire.agents.calico.felix.core.state_reader import prefixes_alone
 from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
+from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.node.bird import TIMERS, NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
@@ -32,7 +33,7 @@ from podwire.agents.calico.node.registration import Registration, address6_of
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.annotations import reported_annotations
-from podwire.agents.calico.resources.kinds import resource_key
+from podwire.agents.calico.resources.kinds import resource_key, resource_prefix
 from podwire.agents.calico.settings import bird_ctl
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
@@ -53,6 +54,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.felix.core.apply import Dataplane
+    from podwire.agents.calico.ipam.core.pools import Pool as IpamPool
+    from podwire.agents.calico.node.environment import Environment
     from podwire.agents.calico.node.inspector import Inspector
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
@@ -104,7 +107,8 @@ class CalicoNode(NodeNetwork):
             notices=env.server(API_SERVER),
             network=machine.servers,
         )
-        self._tunnel_mtu = 0
+        # The variables of calico-node's last container; None without system pods.
+        self._environment: Environment | None = None
         # The address of Calico's Node, its interface, and the log line that explains the choice.
         self._address = Address(config.ip, config.network.length)
         self._nic, self._detection = machine.nic, ""
@@ -256,7 +260,8 @@ class CalicoNode(NodeNetwork):
                 self._registration.repeat()
             if self._detection:
                 own.log.info("%s", self._detection)
-            current = dataclasses.replace(felix, nic=self._nic, tunnel_mtu=self._tunnel_mtu)
+            overrides = dict(self._environment.felix) if self._environment else {}
+            current = dataclasses.replace(felix, nic=self._nic, overrides=overrides)
 
             async def run_one(version: int, env: RoleEnv) -> None:
                 config = dataclasses.replace(current, version=version)
@@ -311,8 +316,9 @@ class CalicoNode(NodeNetwork):
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Register the node; like upstream, keep its address if the method finds none."""
         from podwire.agents.calico.core.autodetection import parse_method
-        from podwire.agents.calico.node.system_pod import AUTODETECTION
+        from podwire.agents.calico.node.system_pod import AUTODETECTION, environment_of
 
+        environment = environment_of(argv, env, self._settings)
         method, before = env.get(AUTODETECTION, ""), self._address
         parse_method(method)
         try:
@@ -321,10 +327,19 @@ class CalicoNode(NodeNetwork):
             self._detection = (
                 f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
             )
+        self._environment, self._registration.pools = environment, environment.pools
+        lacks_pool = self._registration.awaits_pools and any(
+            pool.cidr.version not in {each.cidr.version for each in self._stored_pools()}
+            for pool in environment.pools
+        )
         # The boot has run the startup for the first container.
-        if self._has_had_container or self._address != before:
+        if self._has_had_container or self._address != before or lacks_pool:
             self._registration.repeat()
         self._has_had_container = True
+
+    def _stored_pools(self) -> Sequence[IpamPool]:
+        prefix, items = resource_prefix("IPPool"), self._mirror.items
+        return read_pools(items[key] for key in sorted(items) if key.startswith(prefix))
 
     def _veth_mtu(self, data: Mapping[str, str]) -> int:
         from podwire.agents.calico.node.system_pod import read_mtu
@@ -332,10 +347,9 @@ class CalicoNode(NodeNetwork):
         return read_mtu(data, self._families)
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
-        """Apply ``veth_mtu`` to the tunnels and to new pods."""
-        self._tunnel_mtu = self._veth_mtu(data)
-        self._cni.install(self._tunnel_mtu or self._default_mtu())
-        return ()
+        """Apply ``veth_mtu`` to new pods; the tunnels get it through felix's variables."""
+        self._cni.install(self._veth_mtu(data) or self._default_mtu())
+        return self._environment.ignored if self._environment else ()
 
     def check_pod(
         self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
@@ -343,8 +357,9 @@ class CalicoNode(NodeNetwork):
         """See ``NodeNetwork.check_pod``."""
         from podwire.agents.calico.core.autodetection import parse_method
         from podwire.agents.calico.node.misconfigurations import wrong_interface_of
-        from podwire.agents.calico.node.system_pod import AUTODETECTION
+        from podwire.agents.calico.node.system_pod import AUTODETECTION, environment_of
 
+        environment_of(argv, env, self._settings)
         self._veth_mtu(data)
         method, address = env.get(AUTODETECTION, ""), self._address
         parse_method(method)

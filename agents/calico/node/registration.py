@@ -74,6 +74,12 @@ class Registration:
         self._is_due = asyncio.Event()
         self._nodename = KeptFile(machine.config.root / NODENAME_FILE, machine.env.log, 0o644)
         self._is_reboot = self._nodename.path.exists()
+        config = self._config
+        may_be_late = self._is_reboot or config.joins_later or config.find_nodes is not None
+        # In a cluster that has run, users may have edited the variables of calico-node's container.
+        self.awaits_pools = config.system_pods and may_be_late
+        # What the startup creates if an IP family has no pool.
+        self.pools = () if self.awaits_pools else settings.pools
         # In whole seconds, like the timestamps of objects.
         self._booted_at = int(machine.env.clock.time())
 
@@ -157,13 +163,8 @@ class Registration:
             config.kubernetes_name,
             str(address) if 4 in families else "",
             labels=node_labels(config.kubernetes_name, config.labels),
-            pool_cidr=str(settings.pod_cidr) if 4 in families else "",
-            block_size=settings.block_size,
-            ipip=settings.ipip_mode,
-            vxlan=settings.vxlan_mode,
-            nat_outgoing=settings.nat_outgoing,
+            pools=self.pools,
             ipv6=str(address6_of(config)) if 6 in families else "",
-            pool6=settings.pools[-1] if 6 in families else None,
             as_number=config.machine.asn if settings.as_per_rack else None,
             initial=self._initial_resources,
             # Autodetection can select an address that all nodes have, such as that of docker0.

@@ -30,7 +30,7 @@ from podwire.emulator.base.values import value_class
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.calico.ipam.ipam import Ipam
     from podwire.agents.calico.resource_client import ResourceClient
@@ -44,8 +44,7 @@ DEFAULT_POOL: Final = "default-ipv{}-ippool"
 class NodeFacts:
     """Settings of one node; ``ipv4`` and ``ipv6`` are its addresses with prefix lengths, or "".
 
-    ``pool_cidr`` "" creates no IPv4 pool; ``ipip`` and ``vxlan`` are that pool's modes.  It and
-    ``pool6`` are created if the cluster has no pool of their family.
+    Each of the ``pools`` is created if the cluster has no pool of its family.
     ``as_number`` applies to a new Node.  ``initial`` are further resources of a new
     cluster; users may change or delete them later.  With ``is_added``, the cluster has just
     assigned the addresses to this node, so another Kubernetes node with them must be a removed one.
@@ -54,24 +53,13 @@ class NodeFacts:
     name: str
     ipv4: str
     labels: dict[str, str] = field(default_factory=dict)
-    pool_cidr: str = "192.168.0.0/16"
-    block_size: int = 26
-    ipip: str = "Always"
-    vxlan: str = "Never"
-    nat_outgoing: bool = True
+    pools: tuple[FirstPool, ...] = (
+        FirstPool(read_cidr("192.168.0.0/16"), 26, "Always", "Never", nat_outgoing=True),
+    )
     as_number: int | None = None
     initial: Callable[[], Iterable[Resource]] = tuple
     ipv6: str = ""
-    pool6: FirstPool | None = None
     is_added: bool = False
-
-    def pools(self) -> Iterator[FirstPool]:
-        """Yield the first pool of each family."""
-        if self.pool_cidr:
-            cidr = read_cidr(self.pool_cidr)
-            yield FirstPool(cidr, self.block_size, self.ipip, self.vxlan, self.nat_outgoing)
-        if self.pool6 is not None:
-            yield self.pool6
 
     @property
     def addresses(self) -> dict[str, str]:
@@ -97,7 +85,7 @@ async def start_node(
         spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
         missing.append(new_resource("FelixConfiguration", "default", spec))
     present = {version_of(str(spec_of(pool).get("cidr"))) for pool in pools.values()}
-    missing += [default_pool(pool) for pool in facts.pools() if pool.cidr.version not in present]
+    missing += [default_pool(pool) for pool in facts.pools if pool.cidr.version not in present]
     for resource in missing:
         with contextlib.suppress(AlreadyExistsError):
             await resources.create(resource)
@@ -127,8 +115,10 @@ def default_pool(pool: FirstPool) -> Resource:
         "vxlanMode": pool.vxlan_mode,
         "natOutgoing": pool.nat_outgoing,
         "blockSize": pool.block_size,
-        "nodeSelector": "all()",
+        "nodeSelector": pool.node_selector,
     }
+    if pool.disable_bgp_export:
+        spec["disableBGPExport"] = True
     return new_resource("IPPool", DEFAULT_POOL.format(pool.cidr.version), spec)
 
 

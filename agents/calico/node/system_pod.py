@@ -5,6 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
+from podwire.agents.calico.node.environment import (
+    BACKEND,
+    VARIABLES,
+    read_environment,
+    variables_of,
+)
 from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.emulator.base.errors import UsageError
@@ -14,15 +20,18 @@ from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from podwire.agents.calico.node.bird import NodeBird
+    from podwire.agents.calico.node.environment import Environment
+    from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.node_base.unit import Unit
-    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.userland.shell.context import ShellContext
 
 CONFIG_MAP: Final = "calico-config"
 AUTODETECTION: Final = "IP_AUTODETECTION_METHOD"
+CLUSTER_TYPE: Final = "CLUSTER_TYPE"
+COMMAND: Final = ("start_runit",)
 MTU_RANGE: Final = range(68, 65536)
 # For this long after BIRD's start, all sessions must be established; later one is enough.
 THRESHOLD_S: Final = 30.0
@@ -38,31 +47,49 @@ def _from_config(name: str, key: str) -> dict[str, Any]:
     return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
 
 
-def system_pod(
-    autodetection: str = "", families: tuple[int, ...] = (4,), pool6: Prefix | None = None
-) -> SystemPod:
-    """Describe the pod; ``pool6`` is the range of the first IPv6 pool."""
+def _variables(settings: CalicoNetworkSettings) -> dict[str, str]:
+    """Return the variables that describe the cluster file's settings."""
+    found = {CLUSTER_TYPE: "k8s,bgp"}
+    if settings.autodetection:
+        found[AUTODETECTION] = settings.autodetection
+    if 6 in settings.ip_families:
+        found |= {"IP6": "autodetect", "FELIX_IPV6SUPPORT": "true"}
+    for pool in settings.pools:
+        found |= variables_of(pool)
+    return found
+
+
+def environment_of(
+    argv: Sequence[str], env: Mapping[str, str], settings: CalicoNetworkSettings
+) -> Environment:
+    """Read a container's variables; raises UsageError."""
+    # The DaemonSet of a cluster that was created before 0.7.0 does not describe its pools.
+    if tuple(argv) == COMMAND and CLUSTER_TYPE not in env:
+        env = {**_variables(settings), "FELIX_VXLANMTUV6": env.get("FELIX_VXLANMTU", ""), **env}
+    return read_environment(env, (pool.cidr for pool in settings.pools))
+
+
+def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
+    """Describe the pod."""
+    families = settings.ip_families
     birds = [f"-{bird_name(version)}-ready" for version in sorted(families)]
     probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", *birds]}}
-    method = [{"name": AUTODETECTION, "value": autodetection}] if autodetection else []
-    ipv6 = {"IP6": "autodetect", "FELIX_IPV6SUPPORT": "true", "CALICO_IPV6POOL_CIDR": str(pool6)}
+    mtus = ["FELIX_IPINIPMTU", "FELIX_VXLANMTU", *["FELIX_VXLANMTUV6"] * (6 in families)]
     fields = {
         "env": [
-            *method,
-            *({"name": name, "value": value} for name, value in ipv6.items() if pool6),
-            _from_config("CALICO_NETWORKING_BACKEND", "calico_backend"),
-            _from_config("FELIX_IPINIPMTU", "veth_mtu"),
-            _from_config("FELIX_VXLANMTU", "veth_mtu"),
+            *({"name": name, "value": value} for name, value in _variables(settings).items()),
+            _from_config(BACKEND, "calico_backend"),
+            *(_from_config(name, "veth_mtu") for name in mtus),
         ],
         "readinessProbe": {**probe, "periodSeconds": 10, "timeoutSeconds": 10},
     }
     container = SystemContainer(
         "calico-node",
         "docker.io/calico/node:v3.28.0",
-        ("start_runit",),
+        COMMAND,
         (BIRD, FELIX),
         fields,
-        read_variables=(AUTODETECTION,),
+        read_variables=(AUTODETECTION, *VARIABLES),
     )
     return SystemPod(
         "calico-node",
@@ -71,7 +98,7 @@ def system_pod(
         (container,),
         config_map=CONFIG_MAP,
         data={"calico_backend": "bird", "typha_service_name": "none", "veth_mtu": "0"},
-        read_keys=("veth_mtu",),
+        read_keys=("veth_mtu", "calico_backend"),
         # confd and the CNI plugin run on the node, and keep their files there.
         host_paths={"confd": "/etc/calico/confd", "var-lib-calico": "/var/lib/calico"},
         skipped=("upgrade-ipam", "install-cni", "mount-bpffs", "ebpf-bootstrap"),

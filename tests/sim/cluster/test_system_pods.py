@@ -200,11 +200,11 @@ async def test_calico_node(podwire_cluster: Cluster) -> None:
         assert not (await calico.status())["ready"]
         message = "calico/node is not ready: BIRD is not ready: BGP not established with 172."
         assert message in await calico.warnings("Unhealthy")
-    await calico.restart("calico-config", {"veth_mtu": "1300", "calico_backend": "vxlan"})
+    await calico.restart("calico-config", {"veth_mtu": "1300", "typha_service_name": "typha"})
     assert await reaches(cluster, await web_pod(cluster))
     assert "mtu 1300" in await sh(cluster, "ip link show tunl0")
     assert "mtu 1300" in (await cluster.exec("web", "ip", "link", "show", "eth0")).stdout
-    assert "calico_backend in ConfigMap calico-config" in await calico.warnings()
+    assert "typha_service_name in ConfigMap calico-config" in await calico.warnings()
 
     # What applying upstream's manifest adds.
     volume = {"name": "bpffs", "hostPath": {"path": "/sys/fs/bpf", "type": "Directory"}}

@@ -165,8 +165,8 @@ class Host:
     nic: str = "eth0"
     nic_mtu: int = 1500
     addresses: tuple[int, ...] = ()
-    # From felix's environment, which overrides FelixConfiguration; 0 if it is not set.
-    tunnel_mtu: int = 0
+    # The fields of FelixConfigurations that felix's environment overrides.
+    overrides: dict[str, object] = field(default_factory=dict)
 
 
 @value_class

@@ -98,7 +98,7 @@ def network_of(state: State) -> Network:
     routes = [workload_route(ip, each.interface) for each in locals_ for ip in each.addresses]
     peers: tuple[Peer, ...] = ()
     if me is not None and state.ipip_enabled:
-        mtu = state.host.tunnel_mtu or state.settings.ipip_mtu or state.host.nic_mtu - IPIP_OVERHEAD
+        mtu = state.settings.ipip_mtu or state.host.nic_mtu - IPIP_OVERHEAD
         tunnels.append(Tunnel(IPIP_DEVICE, "ipip", mtu, me.ipip_address))
     if me is not None and state.vxlan_enabled:
         tunnels.append(_vxlan_tunnel(state, me))
@@ -116,7 +116,7 @@ def _vxlan_tunnel(state: State, me: NodeInfo) -> Tunnel:
     return Tunnel(
         VXLAN_DEVICES[state.version],
         "vxlan",
-        state.host.tunnel_mtu or settings.vxlan_mtu or state.host.nic_mtu - overhead,
+        settings.vxlan_mtu or state.host.nic_mtu - overhead,
         me.vxlan_address,
         me.mac or vtep_mac(me.name, state.version),
         settings.vxlan_vni,

@@ -197,13 +197,15 @@ class StateReader:
         configurations = {each.name: each.spec for each in of(_Configuration)}
         profiles, policies, stored = of(Profile), of(Policy), of(Tier)
         tiers = resolve_tiers(stored, {each.tier for each in policies})
+        host = host or Host()
         state = State(
             self._node,
-            host or Host(),
+            host,
             _settings(
                 {
                     **configurations.get("default", {}),
                     **configurations.get(f"node.{self._node}", {}),
+                    **host.overrides,
                 },
                 self._version,
             ),

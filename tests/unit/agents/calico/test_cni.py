@@ -29,6 +29,7 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
 )
 from podwire.agents.calico.resources.net import read_ip
+from podwire.agents.calico.settings import FirstPool
 from podwire.agents.calico.store.datastore import Query, Update
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
@@ -433,7 +434,7 @@ async def test_addresses_without_ipam_and_floating_ips_work_if_enabled(node: Nod
 
 async def test_address_exhaustion_errors_name_the_pools_or_setting(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    await node.start(pool_cidr="192.168.0.0/26", ipip="Never")
+    await node.start(pools=(FirstPool(Prefix.parse("192.168.0.0/26"), 26, "Never", "Never", True),))
     await node.cluster.take("kube-1", 64)
     with pytest.raises(CniError) as caught:
         await node.add(Pod("web"))
