@@ -211,7 +211,7 @@ thorough: setup ## Run test-all with repetitions and more examples; resumes wher
 	  $(STEPS) test-all HYPOTHESIS_PROFILE=$(or $(IS_THOROUGH),whole)
 
 # With all of their runs; tests/e2e gives them fewer.
-search-examples: setup
+search-examples: setup ## Run the examples of fault search
 	$(TIMED) $(BIN)/python -m pytest --quiet --timeout 0 examples/testing/search/test_*.py
 
 # One process, because some of the selected tests may be serial.  JOBS=N starts workers.

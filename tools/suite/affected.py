@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 TARGETS: Final = {
     "check": ("Makefile", "pyproject.toml", "locks/*", "tests/conftest.py"),
     "wording docs": ("*.md", "mkdocs.yml", "docs/*"),
+    "contracts": ("tools/import-cycles.toml",),
+    "search-examples": ("examples/testing/search/*",),
+    "test-compiled": ("hatch_build.py", "emulator/net/stack/*", "emulator/net/wire/*"),
     "dashboard-types": ("*.js", "tools/dashboard-types/*"),
     "test-compose": ("*compose.yaml", "Dockerfile", "tests/compose/*", "examples/compose-tests/*"),
     "test-chart": ("chart/*", "tests/chart/*"),
@@ -99,6 +102,8 @@ def main(words: list[str]) -> int:
         changed = changes.since(args.commit)
     except related.ScopeError as error:
         problem = f"cannot compare with {args.commit!r} ({error}); set BASE to a commit"
+        if not Path(".git").exists():
+            problem = "make affected needs a Git clone; run make test instead"
         print(problem, file=sys.stderr)
         return 2
     selection = select(changed, _read_suite())
