@@ -24,6 +24,7 @@ from podwire.agents.apiserver.registry.node_hooks import NodeHooks
 from podwire.agents.apiserver.registry.objects import Objects
 from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
+from podwire.agents.apiserver.registry.supplied import SuppliedObjects
 from podwire.agents.apiserver.server import ApiServer
 from podwire.agents.apiserver.storage.cache import Cache
 from podwire.agents.apiserver.storage.worker_pool import WorkerPool
@@ -80,6 +81,7 @@ class Assembly:
         workers = self.workers = WorkerPool(enabled=config.has_threads)
         objects = Objects(cache, store, env.clock.time, env.rng, config.admissions, workers)
         self.objects = objects
+        objects.supplied = _supplied(config)
         self.recorder = objects.recorder
         self.recorder.open_journal = config.open_journal
         if roots:
@@ -230,6 +232,16 @@ def _kinds(config: ApiServerConfig, addresses: ServiceAddresses) -> tuple[Resour
         with_families(kind, (*addresses.cidrs,)) if kind.kind == "Service" else kind
         for kind in kinds
     )
+
+
+def _supplied(config: ApiServerConfig) -> SuppliedObjects:
+    manifests = [*config.definitions, *config.supplied]
+    if config.rbac:
+        from podwire.agents.apiserver.rbac.core.defaults import cluster_role_bindings, cluster_roles
+
+        roles = (*cluster_roles(config.accounts), *cluster_role_bindings(config.accounts))
+        manifests += (each for each in roles if name_of(each) in config.accounts)
+    return SuppliedObjects(manifests)
 
 
 def _trust(config: ApiServerConfig) -> Object | None:

@@ -211,3 +211,6 @@ class ApiServerConfig:
     open_journal: Callable[[], Journal] | None = None
     # Returns warnings about the parts of an object of a kind that the cluster's network ignores.
     not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()
+    # The objects of the pod network's system pod.  They give way to a user's, as do the
+    # ``definitions`` and the roles and bindings of the ``accounts`` (registry/supplied.py).
+    supplied: tuple[Mapping[str, Any], ...] = ()

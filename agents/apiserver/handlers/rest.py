@@ -12,6 +12,7 @@ from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import YAML, accepted, respond
 from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, apply_patch
+from podwire.agents.apiserver.registry import supplied
 from podwire.agents.apiserver.registry.conversion import seen
 from podwire.agents.apiserver.registry.metallb_hooks import ambiguity_warnings
 from podwire.agents.apiserver.storage.lists import ListPages, exact_revision
@@ -55,6 +56,10 @@ class Rest:
             await self._cache.reach(revision)
         obj = await self.objects.current(call.resource, call.namespace, call.name)
         out = await seen(call.resource, obj)
+        if self.objects.supplied.gives_way(call.resource, obj):
+            if (shown := supplied.as_shown(out, call.user_agent, call.kubectl_command)) is None:
+                raise errors.not_found(call.resource.plural, call.resource.group, call.name)
+            out = shown
         if call.query.get("export") in ("true", "1"):
             out = export(out)
         return respond(form.one(out), media=form.content_type, request=call.request)
@@ -116,20 +121,24 @@ class Rest:
         media = bodies.media_type(call.request)
         if media not in bodies.ACCEPTED:
             raise errors.unsupported_media_type(media, bodies.ACCEPTED)
-        mode = bodies.validation_mode(call.query)
         data = await call.request.read()
 
         def decode() -> tuple[Object, list[str]]:
-            return bodies.check_object(
-                bodies.decode(data, media, resource.schema, resource.kind),
-                kind=resource.kind,
-                group_version=resource.group_version,
-                schema=resource.schema,
-                mode=mode,
-                unknown=self._unknown(resource),
-            )
+            return self._checked(call, bodies.decode(data, media, resource.schema, resource.kind))
 
         return await self._workers.run_if_large(len(data), decode)
+
+    def _checked(self, call: Call, decoded: Any) -> tuple[Object, list[str]]:
+        """Return a decoded body as an object of the resource's kind, and warnings."""
+        resource = call.resource
+        return bodies.check_object(
+            decoded,
+            kind=resource.kind,
+            group_version=resource.group_version,
+            schema=resource.schema,
+            mode=bodies.validation_mode(call.query),
+            unknown=self._unknown(resource),
+        )
 
     def _unknown(self, resource: ResourceType) -> Callable[[Object], tuple[str, ...]]:
         def paths(obj: Object) -> tuple[str, ...]:
@@ -166,18 +175,45 @@ class Rest:
             return await create_events(self.objects, call)
         form = self.form(call)
         obj, warnings = await self.read_object(call)
-        request_info = call.request_info("CreateOptions")
+        out, advice = await self._create(call, obj, "CreateOptions", call.field_manager)
+        return await self._respond(call, form, out, [*warnings, *advice], status=201)
+
+    async def _create(
+        self, call: Call, obj: Object, options: str, manager: str = ""
+    ) -> tuple[Object, list[str]]:
+        """Store a new object; return it and the warnings.  ``options`` is their kind."""
+        request_info = call.request_info(options)
         out = await self.objects.create(
             call.resource,
             obj,
             call.namespace,
             dry_run=bodies.dry_run(call.query),
-            manager=call.field_manager,
+            manager=manager,
             size=call.body_bytes,
             request_info=request_info,
         )
-        warnings += [*request_info.warnings, *self._advice(call, out, is_new=True)]
-        return await self._respond(call, form, out, warnings, status=201)
+        return out, [*request_info.warnings, *self._advice(call, out, is_new=True)]
+
+    async def _create_applied(
+        self, call: Call, obj: Object, manager: str = "", *, is_replacement: bool
+    ) -> tuple[Object, list[str]] | None:
+        """Like ``_create``; None if the manifest is to be merged into a stored object instead."""
+        try:
+            return await self._create(call, obj, "PatchOptions", manager)
+        except errors.StatusError as error:
+            # A manifest that is invalid by itself may name only the fields to change.
+            is_partial = is_replacement and error.reason == "Invalid"
+            if is_partial or error.reason == "AlreadyExists":  # another client has just made it
+                return None
+            raise
+
+    async def _supplied(self, call: Call) -> Object | None:
+        """Return the object that a request names if it gives way to the user's."""
+        place = call.resource, call.namespace, call.name
+        if call.subresource or not self.objects.supplied.has_name(*place) or not call.actor:
+            return None
+        await self._cache.fresh()
+        return self.objects.peek_supplied(*place)
 
     async def _respond(
         self, call: Call, form: Form, out: Object, warnings: Iterable[str], status: int = 200
@@ -235,6 +271,8 @@ class Rest:
             return await self._apply(call, form)
         mode = bodies.validation_mode(call.query)
         data = await call.request.read()
+        if (response := await self._apply_over_supplied(call, form, data)) is not None:
+            return response
         warnings: list[str] = []
         resource = call.resource
 
@@ -265,6 +303,27 @@ class Rest:
         warnings += [*request_info.warnings, *self._advice(call, out)]
         return await self._respond(call, form, out, warnings)
 
+    async def _apply_over_supplied(
+        self, call: Call, form: Form, patch: bytes
+    ) -> web.StreamResponse | None:
+        """Replace a supplied object by the manifest of a client-side apply; None for any other."""
+        if (old := await self._supplied(call)) is None:
+            return None
+
+        def decode() -> tuple[Object, list[str]] | None:
+            manifest = supplied.applied_manifest(patch, call.kubectl_command)
+            return None if manifest is None else self._checked(call, manifest)
+
+        if (decoded := await self._workers.run_if_large(len(patch), decode)) is None:
+            return None
+        manifest, warnings = decoded
+        if not supplied.is_replacement(manifest, old, call.user_agent):
+            return None
+        made = await self._create_applied(call, manifest, call.field_manager, is_replacement=True)
+        if made is None:
+            return None
+        return await self._respond(call, form, made[0], [*warnings, *made[1]])
+
     async def _apply(self, call: Call, form: Form) -> web.StreamResponse:
         """Server-side apply: PATCH with a manifest, which may create the object."""
         resource, manager = call.resource, call.field_manager
@@ -272,17 +331,10 @@ class Rest:
             missing = required("fieldManager", "is required for apply patch")
             raise errors.invalid("PatchOptions", "meta.k8s.io", "", [missing])
         data = await call.request.read()
-        mode = bodies.validation_mode(call.query)
 
         def decode() -> tuple[Object, list[str]]:
-            manifest, warnings = bodies.check_object(
-                bodies.decode(data, YAML, resource.schema, resource.kind),
-                kind=resource.kind,
-                group_version=resource.group_version,
-                schema=resource.schema,
-                mode=mode,
-                unknown=self._unknown(resource),
-            )
+            decoded = bodies.decode(data, YAML, resource.schema, resource.kind)
+            manifest, warnings = self._checked(call, decoded)
             return serverside.clean_manifest(manifest), warnings
 
         manifest, warnings = await self._workers.run_if_large(len(data), decode)
@@ -294,26 +346,17 @@ class Rest:
         now, (typed, types) = rfc3339(self.objects.now()), with_types(resource)
         dry, request_info = bodies.dry_run(call.query), call.request_info("PatchOptions")
         await self._cache.fresh()
-        if self.objects.peek(resource, call.namespace, call.name) is None and not call.subresource:
+        is_missing = self.objects.peek(resource, call.namespace, call.name) is None
+        old = await self._supplied(call)
+        replaces = old is not None and supplied.is_replacement(manifest, old, call.user_agent)
+        if replaces or (is_missing and not call.subresource):
             new = await self._workers.run_if_large(
                 len(data),
                 lambda: serverside.apply(typed, None, manifest, who, now, types, force=force),
             )
-            try:
-                made = await self.objects.create(
-                    resource,
-                    new,
-                    call.namespace,
-                    dry_run=dry,
-                    size=len(data),
-                    request_info=request_info,
-                )
-            except errors.StatusError as error:
-                if error.reason != "AlreadyExists":  # else another client has just made it
-                    raise
-            else:
-                warnings += [*request_info.warnings, *self._advice(call, made, is_new=True)]
-                return await self._respond(call, form, made, warnings, status=201)
+            if made := await self._create_applied(call, new, is_replacement=replaces):
+                status = 200 if replaces else 201
+                return await self._respond(call, form, made[0], [*warnings, *made[1]], status)
 
         def change(old: Object) -> Object:
             return serverside.apply(typed, old, manifest, who, now, types, force=force)

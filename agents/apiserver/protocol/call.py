@@ -87,6 +87,11 @@ class Call(NamedTuple):
         return self.user.name if is_users_write(self.user.name, user_agent) else ""
 
     @property
+    def kubectl_command(self) -> str:
+        """The subcommand that kubectl reports, such as "kubectl apply"; "" for other clients."""
+        return self.request.headers.get("Kubectl-Command", "")
+
+    @property
     def user_agent(self) -> str:
         """The client program: the User-Agent up to its version."""
         return self.request.headers.get("User-Agent", "").partition("/")[0] or "unknown"

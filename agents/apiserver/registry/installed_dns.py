@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.registry.services import cluster_ips
+from podwire.agents.apiserver.registry.supplied import is_managed_by_user
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 
 if TYPE_CHECKING:
@@ -15,11 +16,8 @@ NAME: Final = "kube-dns"
 
 
 def is_replaced_by(installed: Object | None, new: Object, namespace: str) -> bool:
-    """Whether a new Service takes the name or address of the one that came with the cluster.
-
-    What only agents have written has no managedFields: the user has not changed it.
-    """
-    if installed is None or dig(installed, "metadata", "managedFields"):
+    """Whether a new Service takes the name or address of the one that came with the cluster."""
+    if installed is None or is_managed_by_user(installed):
         return False
     if (namespace, name_of(new)) == (NAMESPACE, NAME):
         return True

@@ -17,6 +17,7 @@ from podwire.agents.apiserver.registry import conversion
 from podwire.agents.apiserver.registry.hooks import HookTable
 from podwire.agents.apiserver.registry.quotas import NamespaceLimits
 from podwire.agents.apiserver.registry.recorder import Recorder
+from podwire.agents.apiserver.registry.supplied import SuppliedObjects, is_managed_by_user
 from podwire.agents.apiserver.registry.writer import Writer
 from podwire.agents.apiserver.storage.lister import Lister
 from podwire.agents.apiserver.storage.worker_pool import WorkerPool
@@ -35,7 +36,6 @@ from podwire.emulator.kube.apimachinery.lifecycle import (
 from podwire.emulator.kube.apimachinery.objects import (
     Object,
     copy_json,
-    dig,
     name_of,
 )
 from podwire.emulator.kube.apimachinery.patch import serverside
@@ -82,6 +82,14 @@ class Objects(Lister):
         self.group_admission = GroupAdmission(cache, admissions or {})
         # Webhooks, policies and Pod Security Standards; None disables them.
         self.admission: AdmissionControl | None = None
+        self.supplied = SuppliedObjects()
+
+    def peek_supplied(self, resource: ResourceType, namespace: str, name: str) -> Object | None:
+        """Return the cached object of this name if it gives way to a user's."""
+        if not self.supplied.has_name(resource, namespace, name):
+            return None
+        stored = self.peek(resource, namespace, name)
+        return stored if stored and self.supplied.gives_way(resource, stored) else None
 
     def has_admission(self, resource: ResourceType, namespace: str) -> bool:
         """Return whether a webhook, a policy or a Pod Security Standard may apply to a write."""
@@ -101,7 +109,7 @@ class Objects(Lister):
         """Store a new object; return it as its client sees it.
 
         ``manager`` becomes the field manager in managedFields; "" leaves them out.  ``size`` is
-        that of the request's body.
+        that of the request's body.  A user's object replaces a supplied one of its name.
         """
         await self.cache.fresh()
         hooks = self.hooks.of(resource)
@@ -149,12 +157,53 @@ class Objects(Lister):
             obj = await control.create(request(), is_changed=is_changed)
         if not dry_run:
             await hooks.before_create(obj, namespace)
+        if request_info is not None and request_info.actor:
+            self.supplied.claim(resource, obj)
+            replacement = await self._replace_supplied(resource, namespace, obj, request_info, size)
+            if replacement is not None:
+                return replacement
         async with self.limits.within_quota(resource, namespace, obj):
             created = await self.writer.create(
                 resource, namespace, obj, dry_run=dry_run, size=size, request_info=request_info
             )
         self.recorder.written(_actor(request_info, dry_run=dry_run), resource, None, created)
         return created
+
+    async def _replace_supplied(
+        self,
+        resource: ResourceType,
+        namespace: str,
+        obj: Object,
+        request_info: RequestInfo,
+        size: int,
+    ) -> Object | None:
+        """Store an admitted object in place of a supplied one; None if it is still to be created.
+
+        It keeps the identity if it can, so that what depends on the supplied one is not disturbed.
+        """
+        name, dry_run = name_of(obj), request_info.dry_run
+        metadata = {key: value for key, value in obj["metadata"].items() if key != "uid"}
+        for _ in range(PATCH_RETRIES):
+            if (stored := self.peek_supplied(resource, namespace, name)) is None:
+                return None
+            old = await conversion.seen(resource, stored)
+            prepare = functools.partial(prepare_update, resource, obj | {"metadata": metadata}, old)
+            try:
+                new = await self._check(resource, size, prepare, dry_run=dry_run)
+            except InvalidObjectError:
+                # An immutable field differs, such as the selector of a DaemonSet.
+                if dry_run:
+                    return obj
+                await self.writer.remove(resource, namespace, old)
+            else:
+                out = await self.writer.replace(
+                    resource, namespace, new, old, dry_run=dry_run, size=size
+                )
+                if out is not None:
+                    self.recorder.written(_actor(request_info, dry_run=dry_run), resource, old, out)
+                    return out
+            await self.cache.fresh()
+        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
     async def _check(
         self, resource: ResourceType, size: int, work: Callable[[], _T], *, dry_run: bool
@@ -205,6 +254,8 @@ class Objects(Lister):
                 return None
             if call is not None:
                 self._note_manager(call, old, new)
+            if request_info is not None and request_info.actor:
+                self.supplied.claim(resource, new)
             resource.strategy.admit_update(new, old, self)
             self.group_admission.enforce(resource, new, old)
             self.hooks.of(resource).validate(new, old)
@@ -253,7 +304,7 @@ class Objects(Lister):
 
         Objects that only agents write have no managedFields, which saves time and memory.
         """
-        if not call.field_manager and not dig(old, "metadata", "managedFields"):
+        if not call.field_manager and not is_managed_by_user(old):
             return
         name = call.field_manager or call.user_agent
         gv = call.resource.group_version

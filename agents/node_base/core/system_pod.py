@@ -103,6 +103,15 @@ class SystemPod:
         meta = {"name": name, "namespace": self.namespace, "labels": dict(self.labels)}
         return {"apiVersion": version, "kind": kind, "metadata": meta, **fields}
 
+    def manifest(self) -> Iterator[Object]:
+        """Yield the objects that install the DaemonSet, in the order of their creation."""
+        if self.namespace != SYSTEM_NAMESPACE:
+            yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}}
+        yield self.object("v1", "ServiceAccount", self.account)
+        if self.config_map:
+            yield self.object("v1", "ConfigMap", self.config_map, data=dict(self.data))
+        yield self.daemon_set()
+
     def daemon_set(self) -> Object:
         """Return the DaemonSet; the first of ``labels`` selects its pods."""
         pod: Object = {

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
 
 RETRY_S: Final = 1.0
+_RESOURCES: Final = {x.kind: x for x in (NAMESPACES, SERVICEACCOUNTS, CONFIGMAPS, DAEMONSETS)}
 
 
 async def install(pods: Sequence[SystemPod], client: RestClient, env: RoleEnv) -> None:
@@ -50,15 +51,8 @@ async def _install(pod: SystemPod, client: RestClient) -> None:
     if installed == digest:
         return
     if installed is None:
-        meta = {"name": pod.namespace}
-        await _create(
-            client, NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": meta}
-        )
-        await _create(client, SERVICEACCOUNTS, pod.object("v1", "ServiceAccount", pod.account))
-        if pod.config_map:
-            config = pod.object("v1", "ConfigMap", pod.config_map, data=dict(pod.data))
-            await _create(client, CONFIGMAPS, config)
-        await _create(client, DAEMONSETS, pod.daemon_set())
+        for obj in pod.manifest():
+            await _create(client, _RESOURCES[obj["kind"]], obj)
     else:
         # The cluster was resumed with another cluster file, which overrides the ConfigMap.
         try:
