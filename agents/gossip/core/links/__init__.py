@@ -26,9 +26,8 @@ While an estimate is uncertain, the ``sampler`` sends further pings, from one bu
 
 **Paths.**  ``advertiser`` puts the exceptions into a serf tag (``report``).  ``flooding`` brings it
 to every node, ``digests`` finds those that missed it, and ``merges`` ends a partition.  ``graph``
-holds all reports, and ``paths`` computes the cheapest paths.  ``earlier_release`` finds relays to
-nodes that advertise nothing.  ``router`` connects all this with SWIM: ``knowledge`` keeps its
-probes off broken links, and ``accusations`` corrects its verdicts.
+holds all reports, and ``paths`` computes the cheapest paths.  ``router`` connects all this with
+SWIM: ``knowledge`` keeps its probes off broken links, and ``accusations`` corrects its verdicts.
 
 **Invariants.**
 
