@@ -23,6 +23,7 @@ from podwire.emulator.diagnosis.core.probes.matrix import (
     verdict,
 )
 from podwire.emulator.diagnosis.gather import versions_of, why_api_is_down
+from podwire.emulator.diagnosis.node_release import check_release
 from podwire.emulator.diagnosis.targets import Targets
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -96,6 +97,7 @@ async def trace_matrix(
             async with slots:
                 await check_node(machine, transport, is_supervised=is_supervised)
                 async with NodeClient(machine["control"], transport) as client:
+                    await check_release(client, machine.get("machine", ""), transport)
                     return await _probe_row(client, source.ip, targets, timeout_s or TIMEOUT_S)
         except OutdatedNodeError:
             raise

@@ -25,6 +25,7 @@ def conversation(drops: int) -> Conversation:
         "packets": 100,
         "bytes": 10_000,
         "drops": drops,
+        "replies": 1,
     }
 
 

@@ -18,7 +18,6 @@ from podwire.emulator.diagnosis.core.model.finding import (
     with_replaced_kinds,
 )
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle, listed, on_node, sides
-from podwire.emulator.diagnosis.core.packets import earlier_releases
 from podwire.emulator.diagnosis.core.routing import detours
 from podwire.emulator.diagnosis.core.routing.links import in_link_order, link_between, summary
 from podwire.emulator.host.control.node_state import LINK_PROBLEMS
@@ -79,7 +78,7 @@ def _reports(evidence: Evidence) -> Iterator[_Report]:
     examined = set()
     for name, node in evidence.nodes.items():
         devices = node["namespaces"][0]["devices"]
-        if name not in evidence.starting and not any(map(earlier_releases.qdisc_loses, devices)):
+        if name not in evidence.starting and not any(each["qdisc_loses"] for each in devices):
             examined.add(name)
 
     for name, node in evidence.nodes.items():

@@ -41,7 +41,7 @@ class ExhaustedRange(NamedTuple):
     prefix: Prefix
     # The subnets of each node, in the order of its claims, each with its pods.
     claims: Mapping[str, Mapping[Prefix, Sequence[Object]]]
-    # The claims that each node knows it has lost; releases before 0.5.0 report none.
+    # The claims that each node knows it has lost.
     lost: Mapping[str, Sequence[str]]
 
     @property
