@@ -71,7 +71,7 @@ class Flannel(FlannelNetworkSettings):
         """The DaemonSet kube-flannel-ds."""
         from podwire.agents.flannel.node.system_pod import system_pod
 
-        return system_pod(self.configuration, self.iface)
+        return system_pod(self.configuration, self.iface, has_policies=self.network_policies)
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Release the node's lease, which would otherwise keep its routes for up to 24 hours."""

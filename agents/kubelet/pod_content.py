@@ -162,8 +162,12 @@ class PodContent:
 
     def config_map(self, pod: PodSpec, name: str) -> dict[str, str] | None:
         """The data of a ConfigMap as the pod sees it; None if the pod does not refer to it."""
-        found = self._objects.get(pod.uid, {}).get(("configmap", name))
-        return None if found is None else text_data(found, "configmap")
+        return self.data_of(pod, "configmap", name)
+
+    def data_of(self, pod: PodSpec, kind: str, name: str) -> dict[str, str] | None:
+        """Like ``config_map``, for the kind "configmap" or "secret"."""
+        found = self._objects.get(pod.uid, {}).get((kind, name))
+        return None if found is None else text_data(found, kind)
 
     def volume_size(self, pod: PodSpec, name: str) -> int:
         """Return the bytes that built-in containers have written to a volume."""

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.agents.kubeproxy import fixed_settings
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.setting_tables import ignored_fields
 from podwire.emulator.net.addr import (
     Prefix,
     format_ip,
@@ -36,8 +38,7 @@ _TIMEOUTS: Final = (
     ("udpTimeout", settings.UDP_TIMEOUT, "0s"),
     ("udpStreamTimeout", settings.UDP_STREAM_TIMEOUT, "0s"),
 )
-# Defaults that are not Go's zero values, of fields that cannot be changed here.
-_FIXED: Final = {"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "bindAddress": "0.0.0.0"}
+_SECTIONS: Final = ("conntrack", "iptables", "ipvs", "nftables")
 _TEXT: Final = """\
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 bindAddress: 0.0.0.0
@@ -82,7 +83,7 @@ class _Fields:
     def __init__(self, document: Mapping[str, Any]) -> None:
         self.unread: dict[str, Any] = {}
         for key, value in document.items():
-            if isinstance(value, dict):
+            if key in _SECTIONS and isinstance(value, dict):
                 self.unread |= {f"{key}.{name}": each for name, each in value.items()}
             else:
                 self.unread[str(key)] = value
@@ -148,10 +149,7 @@ def read_configuration(
     ranges = fields.take("nodePortAddresses", list[Any]())
     node_ports = _node_port_addresses(ranges, node, addresses, versions)
     node = replace(node, node_port_addresses=node_ports or (), has_node_ports=node_ports != ())
-    for name, value in fields.unread.items():
-        if value and value not in ("0s", _FIXED.get(name)):
-            ignored.append(f"{name} in {FILE}")
-    return node, ignored
+    return node, [*ignored, *ignored_fields(fields.unread, fixed_settings.fields(asked), FILE)]
 
 
 def _conntrack(fields: _Fields, cpus: int) -> Iterator[tuple[str, int]]:

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 IDLE: Final = "network-idle"
 NOT_APPLIED: Final = "setting-not-applied"
+# The pods with both flannel and Calico.
+CANAL: Final = "Canal"
 # The last two parts of the image names in upstream's manifests → their network.
 _IMAGES: Final = {
     **{
@@ -50,6 +52,12 @@ def of_image(image: str) -> str:
     return _IMAGES.get(name) or _OTHER_IMAGES.get(name, "")
 
 
+def networks_of(images: Iterable[str]) -> list[str]:
+    """Return the networks that the containers of one pod install."""
+    found = [*filter(None, dict.fromkeys(map(of_image, images)))]
+    return [CANAL] if {"calico", "flannel"} <= {*found} else found
+
+
 class Running(NamedTuple):
     """A cluster's network; ``system_pods`` has the namespace and name of each such DaemonSet."""
 
@@ -60,6 +68,9 @@ class Running(NamedTuple):
         """Return why a network's pods that are not system pods have no effect, and the remedy."""
         if installed != self.network:
             cause = f"{installed} is idle, because this cluster runs the built-in {self.network}"
+            if installed == CANAL:
+                equivalent = "--network flannel and networkPolicies: true in its cluster file"
+                return cause, f"For Canal's equivalent, create the cluster with {equivalent}"
             if installed not in BUILT_IN:
                 return cause, f"Podwire does not emulate {installed}; delete its manifest"
             kind = _KIND_OPTIONS.get(installed)
@@ -77,8 +88,7 @@ class Running(NamedTuple):
         if (namespace, name) in self.system_pods:
             return
         containers = items(daemon_set, "spec", "template", "spec", "containers")
-        found = (of_image(str(each.get("image"))) for each in containers)
-        for installed in filter(None, dict.fromkeys(found)):
+        for installed in networks_of(str(each.get("image")) for each in containers):
             clause, remedy = self.explain(installed)
             cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
             kind = NOT_APPLIED if installed == self.network else IDLE
@@ -88,7 +98,7 @@ class Running(NamedTuple):
 def without_effect(
     network: str, daemon_sets: Iterable[Object], states: Sequence[SystemPodState]
 ) -> Iterator[Reason]:
-    """Yield the manifests and the edits of system pods' ConfigMaps that no daemon has applied."""
+    """Yield the manifests, and the settings of system pods, that no daemon has applied."""
     running = Running(network, dict.fromkeys((each["namespace"], each["name"]) for each in states))
     for reason in (each for daemon_set in daemon_sets for each in running.reasons(daemon_set)):
         # The report of diagnose shows only the cause of a note.
@@ -98,3 +108,12 @@ def without_effect(
         remedy = "To apply the change, restart them"
         subject = "DaemonSet", each["name"], each["namespace"]
         yield Reason(NOT_APPLIED, cause, remedy, [each["restart"]], subject=subject)
+    ignored = ((x["namespace"], x["name"], text) for x in states for text in x.get("ignored", ()))
+    for namespace, name, setting in dict.fromkeys(ignored):
+        yield ignored_setting(name, setting, ("DaemonSet", name, namespace))
+
+
+def ignored_setting(program: str, setting: str, subject: tuple[str, str, str]) -> Reason:
+    """Return the reason for a setting without effect, whose text says what happens instead."""
+    cause = f"{program} ignores a setting that is not emulated: {setting}."
+    return Reason(NOT_APPLIED, cause, "Remove it, or do not rely on it here", subject=subject)

@@ -184,7 +184,8 @@ class NodeNetwork:
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Apply the ConfigMap of ``Network.system_pod`` before the daemons start.
 
-        Returns the edited settings that have no effect; UsageError makes the container fail.
+        Returns the settings that have no effect, each with what happens instead, which become notes
+        of diagnosis.  UsageError makes the container fail.
         """
         return ()
 

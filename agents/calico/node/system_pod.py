@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
+from podwire.agents.calico.node import fixed_settings
 from podwire.agents.calico.node.environment import (
     BACKEND,
     VARIABLES,
@@ -90,7 +92,9 @@ def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
         (BIRD, FELIX),
         fields,
         read_variables=(AUTODETECTION, *VARIABLES),
+        fixed_variables=fixed_settings.variables(families),
     )
+    ignored_cni_fields = functools.partial(fixed_settings.ignored_cni_fields, families=families)
     return SystemPod(
         "calico-node",
         {"k8s-app": "calico-node"},
@@ -102,6 +106,10 @@ def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
         # confd and the CNI plugin run on the node, and keep their files there.
         host_paths={"confd": "/etc/calico/confd", "var-lib-calico": "/var/lib/calico"},
         skipped=("upgrade-ipam", "install-cni", "mount-bpffs", "ebpf-bootstrap"),
+        init_variables=fixed_settings.INIT_VARIABLES,
+        fixed_keys=fixed_settings.KEYS,
+        key_checks={fixed_settings.CNI_KEY: ignored_cni_fields},
+        companions={"calico-kube-controllers": fixed_settings.CONTROLLER_VARIABLES},
     )
 
 

@@ -166,7 +166,7 @@ class FlannelNode(NodeNetwork):
             (config.root / path).parent.mkdir(parents=True, exist_ok=True)
             replace_file(config.root / path, data[CNI_FILE].encode(), mode=0o644)
         elif data.get(CNI_FILE, usual) != usual:
-            ignored.append(f"{CNI_FILE} in this era")
+            ignored.append(f"{CNI_FILE} (nodes of this era keep their own CNI configuration)")
         return ignored
 
     def _read_networks(self, data: Mapping[str, str]) -> tuple[Prefix, ...]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.cni.conf import default_conf
+from podwire.agents.cni.ignored_fields import ignored_when_installed
 from podwire.agents.flannel.core.config import (
     SUPPORTED_BACKENDS,
     VXLAN_OVERHEAD,
@@ -14,9 +16,11 @@ from podwire.agents.flannel.core.config import (
     parse_network_config,
 )
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
-from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod, changed_keys
+from podwire.agents.flannel.node import fixed_settings
+from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.base.go.flags import split_flag
+from podwire.emulator.base.setting_tables import ACCEPTED
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import FLANNELD
 
@@ -35,12 +39,13 @@ _MASQ_VARIABLE: Final = "FLANNELD_IP_MASQ"
 UPSTREAM_NETWORK: Final = Prefix.parse("10.244.0.0/16")
 # By IP version: the least MTU of the family, and VXLAN's headers.
 MIN_MTU: Final = {4: 68 + VXLAN_OVERHEAD, 6: 1280 + VXLAN_OVERHEAD}
-_DEFAULTS: Final = {"enableipv4": True, "enableipv6": False, "enablenftables": False}
-_BACKEND_FIELDS: Final = ("type", "vni", "port", "mtu", "directrouting", "learning")
 
 
 def system_pod(
-    configuration: Mapping[str, object], iface: IfaceOptions = DEFAULT_OPTIONS
+    configuration: Mapping[str, object],
+    iface: IfaceOptions = DEFAULT_OPTIONS,
+    *,
+    has_policies: bool = False,
 ) -> SystemPod:
     """Describe the pod of a network with this configuration."""
     container = SystemContainer(
@@ -52,6 +57,8 @@ def system_pod(
         read_flags=(*FLAGS, *_SWITCHES, "healthz-port", "healthz-ip"),
         read_variables=(*VARIABLES, _MASQ_VARIABLE, "FLANNELD_HEALTHZ_PORT", "FLANNELD_HEALTHZ_IP"),
         switches=_SWITCHES,
+        fixed_flags=fixed_settings.FLAGS,
+        fixed_variables=fixed_settings.VARIABLES,
     )
     return SystemPod(
         "kube-flannel-ds",
@@ -68,6 +75,8 @@ def system_pod(
         mount_path="/etc/kube-flannel",
         host_paths={"run": "/run/flannel"},
         skipped=("install-cni-plugin", "install-cni"),
+        key_checks={CNI_FILE: functools.partial(ignored_when_installed, file=CNI_FILE)},
+        idle={"kube-network-policies": ACCEPTED if has_policies else fixed_settings.NO_POLICIES},
     )
 
 
@@ -128,19 +137,11 @@ def read_backend(
     except ConfigError as error:
         raise ConfigError(f"Failed to create SubnetManager: {FILE}: {error}") from None
     before, after = json.loads(first[FILE]), json.loads(data[FILE])
-    backend, unchanged = config.backend, _same_in_effect(first[FILE], config)
-    edits = changed_keys(_DEFAULTS | folded(before), _DEFAULTS | folded(after))
-    unchanged |= {"network", "ipv6network"} & folded(before).keys()  # see ``read_networks``
-    changed = [key for key in edits if key not in unchanged]
-    names = {key.lower(): key for key in (*before, *after)}
-    ignored = [f"{names[key]} in {FILE}" for key in changed if key != "backend"]
-    if "backend" not in changed:
+    backend = config.backend
+    installed = parse_network_config(first[FILE].encode())
+    ignored = [*fixed_settings.ignored_network_fields(after, config, installed, FILE)]
+    if folded(after).get("backend") == before["Backend"] or backend.type not in SUPPORTED_BACKENDS:
         return None, ignored
-    if backend.type not in SUPPORTED_BACKENDS:
-        fallback = "flanneld falls back to the backend that the cluster was created with"
-        return None, [*ignored, f"Backend.Type: {backend.type} in {FILE} ({fallback})"]
-    others = (key for key in after[names["backend"]] if key.lower() not in _BACKEND_FIELDS)
-    ignored += [f"Backend.{key} in {FILE}" for key in others]
     least = MIN_MTU[6 if before.get("EnableIPv6") else 4]
     if backend.type == "vxlan" and backend.mtu and not least <= backend.mtu <= nic_mtu:
         raise ConfigError(
@@ -148,18 +149,3 @@ def read_backend(
             "the MTU of the interface"
         )
     return backend, ignored
-
-
-def _same_in_effect(first: str, config: NetworkConfig) -> set[str]:
-    """Return the folded keys that have their installed values once defaults are filled in."""
-    try:
-        installed = parse_network_config(first.encode())
-    except ConfigError:  # valid only by the rules of an earlier era
-        return set()
-    fields = ("subnet_len", "subnet_min", "subnet_max")
-    return {
-        label + name.replace("_", "")
-        for label, old, new in (("", installed, config), ("ipv6", installed.ipv6, config.ipv6))
-        for name in fields
-        if old is not None and new is not None and getattr(old, name) == getattr(new, name)
-    }

@@ -34,6 +34,7 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         state["create"] = create(system.daemon_set(), config.nodes[0].name)
     elif not start.error:
         state["unapplied"] = unapplied(system, start.settings, pods.config_map(system))
+        state["ignored"] = [x for own in system.containers for x in pods.ignored.get(own.name, ())]
     else:
         logs = ["kubectl", "-n", system.namespace, "logs", start.pod.name]
         failure = Reason("daemon-no-pod", start.error, "Correct that setting; for the log", [logs])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents.kubeproxy import fixed_settings
 from podwire.agents.kubeproxy.configuration import FILE, default_text
 from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.emulator.net.faults import KUBE_PROXY
@@ -22,6 +23,8 @@ def system_pods(network: Network, mode: Mode, era: Era) -> tuple[SystemPod, ...]
         f"registry.k8s.io/kube-proxy:{era.kubelet.version.partition('+')[0]}",
         ("/usr/local/bin/kube-proxy", f"--config={directory}/{FILE}"),
         (KUBE_PROXY,),
+        fixed_flags=fixed_settings.FLAGS,
+        fixed_variables=fixed_settings.VARIABLES,
     )
     proxy = SystemPod(
         KUBE_PROXY,
@@ -32,6 +35,7 @@ def system_pods(network: Network, mode: Mode, era: Era) -> tuple[SystemPod, ...]
         data={FILE: default_text(mode, *network.pod_cidrs)},
         read_keys=(FILE,),
         mount_path=directory,
+        fixed_keys=fixed_settings.KEYS,
     )
     other = network.system_pod()
     return (proxy,) if other is None else (proxy, other)

@@ -6,11 +6,13 @@ One that corresponds to a built-in daemon has that daemon's probes.  The others 
 from __future__ import annotations
 
 import dataclasses
+import functools
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.system_pods.container import EXIT_INVALID, TOOLS, pulled_image, warn
 from podwire.agents.node.system_pods.kube_proxy import system_pods
-from podwire.agents.pod_network.installations import Running
+from podwire.agents.node_base.core.ignored_settings import ignored_variables
+from podwire.agents.pod_network.installations import CANAL, Running, networks_of
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.userland.images.stand_in import stand_in
 
@@ -38,8 +40,10 @@ def placeholder(
         if is_init or ctx.stop is not container.stop:
             ctx.print_error(f"{ctx.argv[0]}: this program of {installed} is not emulated")
             return 0 if is_init else EXIT_INVALID
-        cause, remedy = _running(config).explain(installed)
-        warn(container, ctx, f"this container is a placeholder: {cause}. {remedy}")
+        if text := _warning(services, installed, pod, spec):
+            warn(container, ctx, f"this container is a placeholder: {text}")
+        else:
+            ctx.print_error("this container is a placeholder: the cluster does its work")
         if not has_daemon:
             # A Service in front of the pod needs listeners.
             declared = next(x for x in _containers(pod) if x["name"] == spec.name).get("ports")
@@ -59,6 +63,21 @@ def placeholder(
         return pulled_image(spec, run, network.pod_commands(unit))
     pulled = pulled_image(spec._replace(command=()), run, {}, "65535")  # satisfies runAsNonRoot
     return pulled and pulled._replace(is_placeholder=True)
+
+
+def _warning(services: Services, installed: str, pod: PodSpec, spec: ContainerSpec) -> str:
+    """Return how the cluster differs from what a container asks for, or ""."""
+    config = services.config
+    system = config.pod_network.system_pod()
+    is_followed = config.system_pods and installed == config.pod_network.name
+    if is_followed and system is not None and spec.name in system.companions:
+        assert services.kubelet is not None
+        container = next(each for each in _containers(pod) if each["name"] == spec.name)
+        lookup = functools.partial(services.kubelet.content.data_of, pod)
+        ignored = "; ".join(ignored_variables(container, system.companions[spec.name], lookup))
+        return ignored and f"these settings have no effect: {ignored}"
+    is_canal = networks_of(each.image for each in pod.containers) == [CANAL]
+    return ". ".join(_running(config).explain(CANAL if is_canal else installed))
 
 
 def _containers(pod: PodSpec) -> list[Object]:

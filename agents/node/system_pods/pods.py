@@ -12,6 +12,7 @@ from podwire.agents.kubeproxy.other_mode import remove_other_mode
 from podwire.agents.node.system_pods.container import TOOLS, DaemonContainer, pulled_image, warn
 from podwire.agents.node.system_pods.kube_proxy import system_pods
 from podwire.agents.node.system_pods.startup import find_worker, until_settled, until_started
+from podwire.agents.node_base.core.ignored_settings import ignored_settings
 from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.userland.workloads.context import ContainerContext
+    from podwire.emulator.userland.workloads.context import ContainerContext, Program
     from podwire.emulator.userland.workloads.image import PulledImage
 
 
@@ -41,6 +42,17 @@ class Start(NamedTuple):
     pod: PodSpec
     settings: Settings
     error: str = ""
+
+
+async def _skip(ctx: ContainerContext) -> int:
+    ctx.print_error("this init container is skipped: the node does its work")
+    return 0
+
+
+async def _idle(ctx: ContainerContext) -> int:
+    ctx.print_error("this container is a placeholder: its program is not emulated")
+    await ctx.stop.wait()
+    return 0
 
 
 class SystemPods:
@@ -71,6 +83,8 @@ class SystemPods:
         self._last_pods: dict[str, str] = {}
         # By the name of the DaemonSet.
         self._starts: dict[str, Start] = {}
+        # By the name of the container: the settings of its last start that have no effect.
+        self.ignored: dict[str, Sequence[str]] = {}
         self._kubelet: Kubelet
         self._has_kubelet = asyncio.Event()
         programs.on_healed = self._restart_now
@@ -124,10 +138,13 @@ class SystemPods:
         if system is None:
             return None
         own = next((each for each in system.containers if each.name == spec.name), None)
+        program: Program
         if own is not None and spec in pod.containers:
             program = functools.partial(self._run, system, own, pod)
         elif spec.name in system.skipped and spec in pod.init_containers:
-            program = functools.partial(self._skip, spec.name, pod)
+            program = _skip
+        elif spec.name in system.idle and spec in pod.containers:
+            program = _idle
         else:
             return None
         is_proxy = system.name == KUBE_PROXY
@@ -136,10 +153,6 @@ class SystemPods:
 
     def _container(self, pod: PodSpec, name: str) -> Container:
         return self._kubelet.workers[f"{pod.namespace}/{pod.name}"].containers[name]
-
-    async def _skip(self, name: str, pod: PodSpec, ctx: ContainerContext) -> int:
-        warn(self._container(pod, name), ctx, "this init container is not emulated: it is skipped")
-        return 0
 
     async def _run(
         self, system: SystemPod, own: SystemContainer, pod: PodSpec, ctx: ContainerContext
@@ -156,13 +169,15 @@ class SystemPods:
 
         def configure() -> None:
             data = self._kubelet.content.config_map(pod, system.config_map)
-            ignored = [*system.ignored_edits(own, pod.obj, data)]
+            lookup = functools.partial(self._kubelet.content.data_of, pod)
+            ignored = ignored_settings(system, own, pod.obj, lookup)
             if own is system.containers[0]:
                 spec = next(x for x in pod.obj["spec"]["containers"] if x["name"] == own.name)
                 settings = Settings(spec, ctx.argv, ctx.env, system.data if data is None else data)
                 ignored += self._configure(system, Start(pod, settings))
+            self.ignored[own.name] = ignored
             if ignored:
-                text = f"changing these is not emulated and has no effect: {'; '.join(ignored)}"
+                text = f"these settings are not emulated and have no effect: {'; '.join(ignored)}"
                 warn(container, ctx, text)
 
         server: AbstractAsyncContextManager[None] = contextlib.nullcontext()

@@ -1,16 +1,16 @@
-"""Describes a system pod, derives its API objects, and finds edits without effect; pure."""
+"""Describes a system pod and its settings, and derives its API objects; pure."""
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.go.flags import split_flag
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from podwire.emulator.base.setting_tables import Table
     from podwire.emulator.kube.apimachinery.objects import Object
 
 SYSTEM_NAMESPACE: Final = "kube-system"
@@ -33,7 +33,8 @@ class SystemContainer:
 
     It exits if its only unit crashes; several units have a supervisor, like runit in calico-node.
     ``fields`` are further fields of the container's spec.  Edits of ``read_flags`` and of the
-    environment's ``read_variables`` have their effect.  Except for ``switches``, flags have values.
+    environment's ``read_variables`` have their effect; the ``fixed_`` tables have the program's
+    other ones.  Except for ``switches``, flags have values.
     """
 
     name: str
@@ -44,6 +45,8 @@ class SystemContainer:
     read_flags: tuple[str, ...] = ()
     read_variables: tuple[str, ...] = ()
     switches: tuple[str, ...] = ()
+    fixed_flags: Table = field(default_factory=dict)
+    fixed_variables: Table = field(default_factory=dict)
 
     def fixed_words(self, words: Sequence[str]) -> list[str]:
         """Return a command line without ``read_flags`` and their values."""
@@ -74,6 +77,11 @@ class SystemPod:
     Its first container reads the keys ``read_keys`` when it starts, and has the ConfigMap at
     ``mount_path`` and the node's directories ``host_paths``, by volume name.  ``skipped`` are the
     init containers of upstream's manifests, whose work the node does itself.
+
+    The other fields describe settings without effect: the variables of those init containers, the
+    ConfigMap's other keys, the fields within a key (``key_checks`` describe them), and the optional
+    containers of upstream's manifests, which stay ``idle``.  ``companions`` are the containers in
+    the manifests' other pods whose work the cluster does itself, with their variables.
     """
 
     name: str
@@ -87,6 +95,11 @@ class SystemPod:
     mount_path: str = ""
     host_paths: Mapping[str, str] = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
+    init_variables: Table = field(default_factory=dict)
+    fixed_keys: Table = field(default_factory=dict)
+    key_checks: Mapping[str, Callable[[str], Iterable[str]]] = field(default_factory=dict)
+    idle: Table = field(default_factory=dict)
+    companions: Mapping[str, Table] = field(default_factory=dict)
 
     def owns(self, pod: Mapping[str, Any]) -> bool:
         """Return whether a Pod belongs to this DaemonSet."""
@@ -136,38 +149,3 @@ class SystemPod:
             "template": {"metadata": {"labels": dict(self.labels)}, "spec": pod},
         }
         return self.object("apps/v1", "DaemonSet", self.name, spec=spec)
-
-    def ignored_edits(
-        self, own: SystemContainer, pod: Mapping[str, Any], data: Mapping[str, str] | None
-    ) -> Iterator[str]:
-        """Name the edits of a container and of the ConfigMap (None if unused) that do nothing."""
-        wanted = own.spec()
-        found = next(each for each in pod["spec"]["containers"] if each["name"] == own.name)
-        for name in ("image", "command", "args", "envFrom", "securityContext", "resources"):
-            edited, first = found.get(name), wanted.get(name)
-            if name in ("command", "args"):
-                edited, first = own.fixed_words(edited or ()), own.fixed_words(first or ())
-            if (edited or None) != (first or None):
-                yield f"the container's {name}"
-        before, after = (
-            {each["name"]: each for each in spec.get("env", ())} for spec in (wanted, found)
-        )
-        # A variable also has an effect as $(NAME) in a setting that is read.
-        texts = [*(found.get("command") or ()), *(found.get("args") or ())]
-        texts += [after[name].get("value") or "" for name in own.read_variables if name in after]
-        read = {*own.read_variables, *re.findall(r"\$\((\w+)\)", " ".join(texts))}
-        changed = (name for name in changed_keys(before, after) if name not in read)
-        yield from (f"the variable {name}" for name in changed)
-        if not pod["spec"].get("hostNetwork"):
-            yield "hostNetwork"
-        if self.config_map and own is self.containers[0]:
-            if data is None:
-                yield f"the pod's reference to ConfigMap {self.config_map}"
-                return
-            keys = (key for key in changed_keys(self.data, data) if key not in self.read_keys)
-            yield from (f"{key} in ConfigMap {self.config_map}" for key in keys)
-
-
-def changed_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
-    """Return the keys that were added, removed or given another value."""
-    return [key for key in {**before, **after} if before.get(key) != after.get(key)]

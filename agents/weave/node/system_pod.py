@@ -5,10 +5,15 @@ from __future__ import annotations
 from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
 from podwire.agents.weave.node.http_api import PORT
 from podwire.agents.weave.settings import WEAVE, WEAVE_NPC
+from podwire.emulator.base.setting_tables import Fixed, each_of
 
 
 def system_pod() -> SystemPod:
     """Describe the pod: the router, and the policy controller."""
+    variables = {
+        **each_of("HOSTNAME INIT_CONTAINER"),
+        "*": Fixed("the settings of the cluster file apply"),
+    }
     probe = {"httpGet": {"host": "127.0.0.1", "path": "/status", "port": PORT}}
     router = SystemContainer(
         WEAVE,
@@ -16,9 +21,14 @@ def system_pod() -> SystemPod:
         ("/home/weave/launch.sh",),
         (WEAVE,),
         {"readinessProbe": probe, "workingDir": "/home/weave"},
+        fixed_variables=variables,
     )
     npc = SystemContainer(
-        WEAVE_NPC, "docker.io/weaveworks/weave-npc:2.8.1", ("/usr/bin/launch.sh",), (WEAVE_NPC,)
+        WEAVE_NPC,
+        "docker.io/weaveworks/weave-npc:2.8.1",
+        ("/usr/bin/launch.sh",),
+        (WEAVE_NPC,),
+        fixed_variables=variables,
     )
     return SystemPod(
         "weave-net", {"name": "weave-net"}, "weave-net", (router, npc), skipped=("weave-init",)

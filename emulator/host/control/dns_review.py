@@ -109,3 +109,5 @@ class DnsReview(TypedDict):
     # newest change that has altered the answer.
     is_served: NotRequired[bool]
     former: NotRequired[Reason | None]
+    # The running server's settings without effect; releases before 0.7.0 omit them.
+    ignored: NotRequired[list[str]]

@@ -373,6 +373,8 @@ class SystemPodState(TypedDict):
     restart: list[str]
     # A clause for each field of its ConfigMap that has changed since the pod started.
     unapplied: list[str]
+    # Each setting of the pod without effect, with what happens instead; nodes before 0.7.0 omit it.
+    ignored: NotRequired[list[str]]
     # Only if it rejects its settings; the cause is a clause.
     failure: NotRequired[Reason]
     # Only without a pod on this node: the command that installs the DaemonSet.

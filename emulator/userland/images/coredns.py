@@ -127,7 +127,8 @@ class CoreDns:
 
         given = self._environment(_discard, random.Random(0))
         parse = partial(self._parse_from, log=_discard)
-        return Replica(given, parse, self._ctx.files.listdir, self._loaded, self._serving)
+        listdir = self._ctx.files.listdir
+        return Replica(given, parse, listdir, self._loaded, self._serving, self._ctx.argv)
 
     async def run(self) -> int:
         """Serve until stopped; 1 if the Corefile is wrong or a port is in use."""

@@ -110,7 +110,7 @@ async def test_kube_proxy_follows_its_config_map(podwire_cluster: Cluster) -> No
     assert "! -s" not in await sh(cluster, "iptables-save | grep 'j KUBE-MARK-MASQ'")
     assert "-d 127.0.0.1/32" in await sh(cluster, "iptables-save | grep 'j KUBE-NODEPORTS'")
     assert await sh(cluster, "sysctl -n net.netfilter.nf_conntrack_max") == "400000\n"
-    assert (await proxy.warnings()).endswith("no effect: metricsBindAddress in config.conf")
+    assert "no effect: metricsBindAddress: 0.0.0.0 in config.conf (" in await proxy.warnings()
 
     await proxy.restart("kube-proxy", {"config.conf": text.replace('mode: ""', "mode: nftables")})
     assert "KUBE-SERVICES" not in await sh(cluster, "iptables-save")
@@ -138,7 +138,7 @@ async def test_a_daemon_runs_only_while_its_pod_does(podwire_cluster: Cluster) -
     async with cluster.crash("node-1/kube-proxy"):
         await proxy.edit({"containers": [{"name": "kube-proxy", "args": ["--v=4"]}]})
         assert (await proxy.status())["ready"]
-    assert "the container's args" in await proxy.warnings()
+    assert "the flag --v=4" in await proxy.warnings()
     await proxy.edit({"nodeSelector": {"kubernetes.io/hostname": "node-0"}})
     assert await sh(cluster, "systemctl is-active kube-proxy") == "inactive\n"
     async with cluster._machines.connect("node-1") as node:
@@ -169,7 +169,7 @@ async def test_flannel_follows_its_config_map(podwire_cluster: Cluster) -> None:
     await flannel.restart("kube-flannel-cfg", {"net-conf.json": json.dumps(usual)})
     assert await flannel.warnings() == ""
     await use(Type="wireguard")
-    assert "wireguard in net-conf.json (flanneld falls back" in await flannel.warnings()
+    assert "wireguard in net-conf.json (traffic uses unencrypted VXLAN)" in await flannel.warnings()
     await use(Type="vxlan", VNI=7, Port=4789, MTU=1400, GBP=True)
     link = await sh(cluster, "ip -d link show flannel.7")
     assert "mtu 1350" in link
@@ -204,7 +204,7 @@ async def test_calico_node(podwire_cluster: Cluster) -> None:
     assert await reaches(cluster, await web_pod(cluster))
     assert "mtu 1300" in await sh(cluster, "ip link show tunl0")
     assert "mtu 1300" in (await cluster.exec("web", "ip", "link", "show", "eth0")).stdout
-    assert "typha_service_name in ConfigMap calico-config" in await calico.warnings()
+    assert "typha_service_name: " in await calico.warnings()
 
     # What applying upstream's manifest adds.
     volume = {"name": "bpffs", "hostPath": {"path": "/sys/fs/bpf", "type": "Directory"}}
@@ -217,8 +217,7 @@ async def test_calico_node(podwire_cluster: Cluster) -> None:
     main = {"name": "calico-node", "image": "calico/node:v3.29.0", "volumeMounts": mounts}
     await calico.edit({"volumes": [volume], "initContainers": [init], "containers": [main]})
     await cluster.wait("daemonset/calico-node", namespace="kube-system")
-    assert "this init container is not emulated" in await calico.warnings()
-    assert "the container's image" in await calico.warnings()
+    assert "is skipped" in await calico.log(container="install-cni")
 
 
 @cluster_of("weave")

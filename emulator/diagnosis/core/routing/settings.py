@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.pod_network.installations import without_effect
+from podwire.agents.controllers.clusterdns.core import NAMESPACE
+from podwire.agents.pod_network.installations import ignored_setting, without_effect
 from podwire.emulator.diagnosis.core.model.finding import (
     Depth,
     Finding,
@@ -131,11 +132,17 @@ def _disagreement(
 
 
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a note for each manifest of a network, or edit of a system pod, without effect."""
+    """Yield a note for each manifest of a network, or setting of a daemon, without effect."""
     system_pods: list[SystemPodState] = []
     for node in evidence.nodes.values():
         system_pods += node.get("system_pods", ())
-    for reason in without_effect(evidence.network, evidence.all("DaemonSet"), system_pods):
+    reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
+    of_dns = (
+        each for review in evidence.dns_reviews.values() for each in review.get("ignored", ())
+    )
+    for setting in dict.fromkeys(of_dns):
+        reasons.append(ignored_setting("CoreDNS", setting, ("Deployment", "coredns", NAMESPACE)))
+    for reason in reasons:
         subject = reason.subject or ("Network", evidence.network)
         yield Finding(
             FindingKind.of(reason.kind),

@@ -45,16 +45,13 @@ class Setup:
     lookup: Next
     cluster: ClusterNames
     is_synced: Callable[[], bool]
+    # Gets a plugin and its option without effect.
+    on_unused: Callable[[str, str], None]
     addresses: tuple[str, ...] = ()
 
-    def warn_unused(self, setting: str) -> None:
-        """Log that a setting of the directive is accepted without its effect."""
-        self.log(unused_text(self.directive.name, setting))
-
-
-def unused_text(plugin: str, what: str) -> str:
-    """The log line for a plugin or setting that is accepted so that common Corefiles load."""
-    return f"[WARNING] plugin/{plugin}: {what} is not emulated and has no effect"
+    def warn_unused(self, option: str) -> None:
+        """Report that an option of the directive is accepted without its effect."""
+        self.on_unused(self.directive.name, option)
 
 
 @value_class

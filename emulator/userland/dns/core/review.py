@@ -22,6 +22,7 @@ from podwire.emulator.userland.dns.core import review_texts as texts
 from podwire.emulator.userland.dns.core.checks import absolute_check, checks
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError
+from podwire.emulator.userland.dns.core.fixed_settings import ignored_settings
 from podwire.emulator.userland.dns.core.message import fqdn, under
 from podwire.emulator.userland.dns.core.repairs import Repairs
 from podwire.emulator.userland.dns.core.resolv_conf import candidates
@@ -126,6 +127,8 @@ class _Review:
             "is_in_effect": running is not None and not is_right,
             "captures": [_capture(outcome) for outcome in captured.values()],
         }
+        if live := self._replica.live:
+            result["ignored"] = ignored_settings(self._replica.argv, live.unused)
         if request["name"]:
             # A pod that asks another server has no check.
             check = asked[0] if asked else absolute_check(fqdn(request["name"]))

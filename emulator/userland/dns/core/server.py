@@ -16,7 +16,6 @@ from podwire.emulator.userland.dns.core.plugin import (
     chain,
     matching_zone,
     refuse,
-    unused_text,
 )
 from podwire.emulator.userland.dns.core.plugins.bind import ANY_ADDRESS, bound_addresses
 from podwire.emulator.userland.dns.core.plugins.loop import Loop
@@ -132,6 +131,8 @@ class DnsServer:
     reload_s: float = 0.0
     uses_cluster: bool = False
     uses_pods: bool = False
+    # The plugins that are accepted without effect, each with "", or with such an option.
+    unused: list[tuple[str, str]] = field(default_factory=list)
 
     @property
     def loops(self) -> list[tuple[Port, Loop]]:
@@ -175,6 +176,11 @@ def build_server(blocks: Sequence[ServerBlock], given: Environment) -> DnsServer
 def _plugins(
     server: DnsServer, port: Port, block: ServerBlock, given: Environment
 ) -> dict[Plugin, list[Directive]]:
+    def unused(plugin: str, option: str) -> None:
+        server.unused.append((plugin, option))
+        what = option or "this plugin"
+        given.log(f"[WARNING] plugin/{plugin}: {what} is not emulated and has no effect")
+
     found: dict[str, list[Setup]] = {}
     for directive in block.directives:
         name = directive.name
@@ -184,13 +190,15 @@ def _plugins(
             server.reload_s = _interval(directive)
             if directive.args[1:]:
                 duration_of(directive.line, directive.args[1])
-                given.log(unused_text(name, "the jitter"))
+                unused(name, "jitter")
         elif name in PLUGINS:
             found.setdefault(name, []).append(
-                Setup(directive, block.zones, lookup=port.answer, **given._asdict())
+                Setup(
+                    directive, block.zones, lookup=port.answer, on_unused=unused, **given._asdict()
+                )
             )
         elif name in IGNORED:
-            given.log(unused_text(name, "this plugin"))
+            unused(name, "")
         elif name != "bind":
             raise _unknown(directive)
     plugins: dict[Plugin, list[Directive]] = {}

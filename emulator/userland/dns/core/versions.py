@@ -40,6 +40,7 @@ class Replica(NamedTuple):
     listdir: ListDirectory
     loaded: Sequence[ServerBlock]
     live: DnsServer | None
+    argv: Sequence[str] = ()
 
 
 class Version(NamedTuple):
