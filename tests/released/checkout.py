@@ -11,7 +11,6 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-import time
 import tomllib
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,7 +20,7 @@ import pytest
 from tests.support.harness import COMMAND_TIMEOUT_S, WARM_PODWIRE, Done
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
 THIS: Path = Path(__file__).parents[2]
 PRODUCT = ("podwire", "emulator", "agents", "etcd")
@@ -157,18 +156,6 @@ def extract(commit: str, folder: Path, *pathspecs: str) -> None:
         ) from None
     with tarfile.open(fileobj=io.BytesIO(source)) as archive:
         archive.extractall(folder, filter="data")
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    """Return as soon as the condition holds; AssertionError with ``what`` after the deadline."""
-    began = time.monotonic()
-    deadline = began + DEADLINE_S
-    while not condition():
-        now = time.monotonic()
-        assert now < deadline, f"not within {DEADLINE_S:g} s: {what}"
-        # Polling commands compete for CPU time with the work that they wait for.
-        time.sleep(max(0.05, now - began))
-        began = time.monotonic()
 
 
 def pack(folder: Path, archive: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from tests.released.checkout import wait_until
+from tests.support.harness import wait_for
 
 if TYPE_CHECKING:
     from tests.released.checkout import Checkout
@@ -46,4 +46,4 @@ def until_web_responds(host: Host, node: str) -> None:
         ip = host.kubectl("get", "pod/web", "-o", "jsonpath={.status.podIP}", check=False).out
         return bool(ip) and WELCOME in host.node(node, "curl", "-s", "-m2", ip, check=False).out
 
-    wait_until(f"{node} reaches the pod, seen from {host.hostname}", responds)
+    wait_for(f"{node} reaches the pod, seen from {host.hostname}", responds)

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.released.aging import age
-from tests.released.checkout import THIS, Checkout, unpack, wait_until
+from tests.released.checkout import THIS, Checkout, unpack
 from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
 from tests.released.write import NETWORKS, cluster_state
+from tests.support.harness import wait_for
 from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
@@ -99,15 +100,13 @@ class Reopened:
         run = self.checkout.running
         with contextlib.ExitStack() as roles:
             roles.enter_context(run("etcd", *data, "--listen-client-urls", url))
-            wait_until("etcd answers", lambda: self.works(self.reader.revisions))
+            wait_for("etcd answers", lambda: self.works(self.reader.revisions))
             self.etcd = cluster_state(self.reader, self.stored("etcd.json")["revision"])
             roles.enter_context(run("controlplane", *shared))
             # At the stored address another test may serve the same home.
             kubeconfig = self.directory / "kubeconfig"
-            wait_until(
-                "a new kubeconfig", lambda: f"//{OWN_PREFIX}.0.101" in kubeconfig.read_text()
-            )
-            wait_until("the API server answers", lambda: self.works(self.kubectl, "get", "nodes"))
+            wait_for("a new kubeconfig", lambda: f"//{OWN_PREFIX}.0.101" in kubeconfig.read_text())
+            wait_for("the API server answers", lambda: self.works(self.kubectl, "get", "nodes"))
             self.objects = objects(self.kubectl)
             for number, node in enumerate(NODES, 1):
                 underlay = ("--underlay", f"{OWN_PREFIX}.1.{number}")
@@ -164,7 +163,7 @@ def test_pods_run_again_behind_their_service(home: Reopened) -> None:
     for number in range(1, len(NODES) + 1):
         url = f"http://{OWN_PREFIX}.1.{number}:{NODE_PORT}"
         # One pod may respond before the node has a route to the other.
-        wait_until(f"{url} answers", lambda url=url: WELCOME in home.page(url))
+        wait_for(f"{url} answers", lambda url=url: WELCOME in home.page(url))
 
 
 def test_nodes_have_the_pod_addresses_they_had(home: Reopened) -> None:
@@ -185,7 +184,7 @@ def test_nodes_have_the_pod_addresses_they_had(home: Reopened) -> None:
         now = home.reader.keys()
         return [key for key in now if key.startswith(prefix[home.name])] == held
 
-    wait_until(f"these are there: {held}", are_there)
+    wait_for(f"these are there: {held}", are_there)
     if home.name == "calico":
         pod = json.loads(home.kubectl("get", "pod", "-n", "shop", "fixed", "-o", "json"))
         assert pod["status"]["podIP"] == "10.40.0.7"

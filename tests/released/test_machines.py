@@ -9,11 +9,12 @@ import pytest
 
 from podwire.emulator.cluster.multihost.link.protocol import version
 from podwire.emulator.cluster.state.roster_file import read_roster
-from tests.released.checkout import THIS, Checkout, export, unpack, wait_until
+from tests.released.checkout import THIS, Checkout, export, unpack
 from tests.released.json_fields import json_fields
 from tests.released.kube_objects import lacks, objects
 from tests.released.machines import install, join, start_web, until_web_responds, versions
 from tests.released.test_cluster_homes import CHANGING
+from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 
 pytestmark = pytest.mark.e2e
@@ -52,7 +53,7 @@ def test_stored_machines_resume_without_joining_again(folder: Path) -> None:
             now = json.loads(a.podwire("machines", "-o", "json").out)
             return {*json_fields(listed)} - {*json_fields(now)}
 
-        wait_until("the list of machines has all fields", lambda: not missing())
+        wait_for("the list of machines has all fields", lambda: not missing())
 
 
 def test_a_cluster_of_the_oldest_compatible_release_is_upgraded_in_steps(tmp_path: Path) -> None:
@@ -78,7 +79,7 @@ def test_a_cluster_of_the_oldest_compatible_release_is_upgraded_in_steps(tmp_pat
         install(a, new)
         a.podwire("start")
         upgraded = {"a": version(), "b": OLD_VERSION, "c": version()}
-        wait_until("both machines have reconnected", lambda: versions(a) == versions(c) == upgraded)
+        wait_for("both machines have reconnected", lambda: versions(a) == versions(c) == upgraded)
         until_web_responds(b, "node-1")
 
         # An old machine joins the new cluster, with an empty disk.

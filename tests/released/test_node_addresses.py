@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.released.checkout import THIS, Checkout, export, wait_until
+from tests.released.checkout import THIS, Checkout, export
+from tests.support.harness import wait_for
 from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ def emulated_addresses(checkout: Checkout, hosts: dict[str, int]) -> dict[str, s
     with contextlib.ExitStack() as running:
         for command in commands:
             running.enter_context(checkout.running(*command))
-        wait_until("all are ready", lambda: screen.read_text().count("ready: node") == len(hosts))
+        wait_for("all are ready", lambda: screen.read_text().count("ready: node") == len(hosts))
         status = json.loads(checkout.podwire("status", "-o", "json"))
     return {node["name"]: node["ip"] for node in status["nodes"]}
 

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.released.checkout import THIS, Checkout, export, wait_until
+from tests.released.checkout import THIS, Checkout, export
+from tests.support.harness import wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.ui import running_ui
 
@@ -66,7 +67,7 @@ def test_a_separately_started_component_causes_the_same_request(tmp_path: Path) 
         old.running("etcd", f"--data-dir={tmp_path}/etcd", f"--listen-client-urls={etcd}"),
         old.running("controlplane", f"--etcd-endpoints={etcd}", f"--server={net}.101"),
     ):
-        wait_until("the control plane is ready", lambda: "ready: " in screen.read_text())
+        wait_for("the control plane is ready", lambda: "ready: " in screen.read_text())
         check_restart_request(new)
 
 

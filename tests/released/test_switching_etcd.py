@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.released.checkout import THIS, Checkout, wait_until
+from tests.released.checkout import THIS, Checkout
 from tests.released.write import serving
+from tests.support.harness import wait_for
 from tests.support.loopback import OWN_PREFIX
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def network_of_a_run(checkout: Checkout, etcd: str, *options: str) -> str:
 
     addresses = (f"--etcd-endpoints=http://{etcd}", f"--server={SERVER}")
     with checkout.running("controlplane", *addresses, *options):
-        wait_until("the control plane is ready", is_ready)
+        wait_for("the control plane is ready", is_ready)
         return str(json.loads(checkout.attempt("status", "-o", "json").out)["network"])
 
 

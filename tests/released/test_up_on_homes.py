@@ -12,11 +12,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from podwire.emulator.kube.client.announcements import ANNOUNCEMENT, announced_condition
-from tests.released.checkout import THIS, Checkout, unpack, wait_until
+from tests.released.checkout import THIS, Checkout, unpack
 from tests.released.kube_objects import lacks, objects
 from tests.released.test_cluster_homes import CHANGING, WELCOME, stored_homes
 from tests.released.write import changes
-from tests.support.harness import Podwire
+from tests.support.harness import Podwire, wait_for
 from tests.support.upstream import CURRENT, server_directory
 
 if TYPE_CHECKING:
@@ -89,11 +89,11 @@ def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) 
         name: str = facts.get("node", "")
         return name if f'"{name}"' in announced_condition(service)["message"] else ""
 
-    wait_until("the annotation names a node", lambda: announcer() != "")
+    wait_for("the annotation names a node", lambda: announcer() != "")
     (other,) = {"node-0", "node-1"} - {announcer()}
     mac = cluster.node(announcer(), "cat", "/sys/class/net/eth0/address").out.strip()
     arping = ("arping", "-c1", "-w1", "-I", "eth0", str(urlsplit(url).hostname))
-    wait_until(
+    wait_for(
         f"{mac} answers ARP", lambda: mac in cluster.node(other, *arping, check=False).out.lower()
     )
 
@@ -144,21 +144,21 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             found = {each["metadata"]["name"]: each["metadata"]["annotations"] for each in nodes}
             return {node: {*found[node].get(POD_SUBNETS, "").split(",")} for node in subnets}
 
-        wait_until(f"the nodes are annotated with {subnets}", lambda: annotated() == subnets)
+        wait_for(f"the nodes are annotated with {subnets}", lambda: annotated() == subnets)
         (node, *_) = cluster.status()["nodes"]
 
         def page() -> str:
             return cluster.node(node["name"], "curl", "-s", "-m2", url, check=False).out
 
         url = f"http://{node['ip']}:30080"
-        wait_until(f"{url} answers", lambda: WELCOME in page())
+        wait_for(f"{url} answers", lambda: WELCOME in page())
         if service := before.get("Service/shop/web6"):
             url = f"http://[{service['spec']['clusterIP']}]"
-            wait_until(f"{url} answers", lambda: WELCOME in page())
+            wait_for(f"{url} answers", lambda: WELCOME in page())
         if "Gateway.gateway.networking.k8s.io/shop/door" in before:
             path = "jsonpath={.status.addresses[0].value}"
             url = f"http://{kubectl('get', '-n', 'shop', 'gateway/door', '-o', path)}/shop/"
-            wait_until(f"{url} answers", lambda: WELCOME in page())
+            wait_for(f"{url} answers", lambda: WELCOME in page())
             check_announcement(cluster, kubectl, url)
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out

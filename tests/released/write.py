@@ -37,7 +37,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.browser_mode import AS_IN_BROWSER
-from tests.released.checkout import CACHE, Checkout, pack, wait_until
+from tests.released.checkout import CACHE, Checkout, pack
 from tests.released.command_line import command_line
 from tests.released.documented_names import documented_names
 from tests.released.etcd_requests import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
@@ -46,6 +46,7 @@ from tests.released.json_fields import json_fields
 from tests.released.kube_objects import api, objects
 from tests.released.machines import install, join, start_web, until_web_responds
 from tests.released.verdicts import recording
+from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
 from tests.support.upstream import CURRENT, server_directory
@@ -90,7 +91,7 @@ def serving(checkout: Checkout, data: Path, *flags: str) -> Iterator[str]:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     flags = ("--data-dir", str(data), "--listen-client-urls", f"http://{address}", *flags)
     with checkout.running("etcd", *flags):
-        wait_until("etcd answers", lambda: _answers(address))
+        wait_for("etcd answers", lambda: _answers(address))
         yield address
 
 
@@ -110,7 +111,7 @@ def write_etcd(checkout: Checkout, folder: Path) -> None:
         fill_snapshot(EtcdReader(address), address)
     with serving(checkout, data, "--enable-v2", "--snapshot-count=1") as address:
         trigger_snapshot(EtcdReader(address, *ROOT))
-        wait_until("there is a snapshot", lambda: list(data.glob("snap/*.snap")))
+        wait_for("there is a snapshot", lambda: list(data.glob("snap/*.snap")))
     with serving(checkout, data, "--enable-v2") as address:
         fill_log(EtcdReader(address, *ROOT), address)
     pack(data, folder / "data.tar.xz")
@@ -175,7 +176,7 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     status = json.loads(checkout.podwire("status", *named, "-o", "json"))
     roles = (status["supervisor"], status["etcd"], status["controlplane"], *status["nodes"])
     os.kill(roles[0]["pid"], signal.SIGKILL)
-    wait_until("all processes ended", lambda: not any(_lives(role["pid"]) for role in roles))
+    wait_for("all processes ended", lambda: not any(_lives(role["pid"]) for role in roles))
     home = checkout.home / network
     pack_home(checkout, checkout.home, folder / "home.tar.xz")
     with serving(checkout, home / "etcd") as address:
@@ -208,7 +209,7 @@ def write_machines(checkout: Checkout, folder: Path) -> None:
         join(b, a)
         start_web(a, "node-1")
         until_web_responds(a, "node-0")
-        wait_until("the nodes report their shares of the range", lambda: _is_range_split(a))
+        wait_for("the nodes report their shares of the range", lambda: _is_range_split(a))
         write_json(folder / "objects.json", objects(lambda *argv: a.kubectl(*argv).out), levels=1)
         listed = a.podwire("machines", "-o", "json").out.replace(str(a.home), "HOME")
         write_json(folder / "machines.json", json.loads(listed), levels=1)
