@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.go.flags import split_flag
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from podwire.emulator.base.setting_tables import Table
     from podwire.emulator.kube.apimachinery.objects import Object
