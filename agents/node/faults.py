@@ -71,6 +71,8 @@ class NodeFaults:
         self._kernel = kernel
         self._links = links
         self._boundary = boundary
+        # The cluster file's ranges of pods, and those that the network has added.
+        self.pod_ranges = [*config.pod_network.pod_cidrs]
         # None while there is no link fault, and the node is not watching for a request.
         self._meter: FaultMeter | None = None
         self._is_watching = False
@@ -309,7 +311,9 @@ class NodeFaults:
             if self._meter is None:
                 from podwire.agents.node.fault_counts.meter import FaultMeter  # only for faults
 
-                self._meter = FaultMeter(self._config, self._kernel, self._boundary, self._pods)
+                self._meter = FaultMeter(
+                    self._config, self._kernel, self._boundary, self._pods, self.pod_ranges
+                )
             self._meter.apply(faults, self._env.clock.time())
             self._meter.on_request = self._notice_request if self._is_watching else None
         elif self._meter is not None:

@@ -12,7 +12,7 @@ from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable
+    from collections.abc import Callable, Collection, Coroutine, Iterable
     from pathlib import Path
 
     from podwire.agents.pod_network import Daemon
@@ -39,6 +39,8 @@ class ProgramFaults:
         self._faults: dict[str, ProcessFault] = {}
         # Programs that are stopped because their pod does not run.
         self.held: set[str] = set()
+        # Programs that their pod does not start; they are held, which is no problem.
+        self.unused: Collection[str] = ()
         # Programs that hang because their whole node does.
         self._frozen: set[str] = set()
         # By program: the reports of readiness that wait for ``report``.
@@ -85,7 +87,7 @@ class ProgramFaults:
 
     def hold(self, name: str, *, is_held: bool) -> None:
         """Stop a program without a fault, or let it run again."""
-        if is_held:
+        if is_held or name in self.unused:
             self.held.add(name)
         else:
             self.held.discard(name)

@@ -33,7 +33,7 @@ from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable
+    from collections.abc import Callable, Coroutine, Iterable, Sequence
 
     from prometheus_client.core import Metric
 
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
+    from podwire.agents.node_base.unit import Unit
     from podwire.agents.pod_network import Daemon, DaemonEnv, NodeNetwork
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.agents.router.speakers import RouterSpeakers
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.aio.stack_connector import Dialer
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
@@ -94,6 +96,8 @@ class Services:
         self.cni: CniRuntime | None = None
         self.kubelet: Kubelet | None = None
         self.system_pods: SystemPods | None = None
+        # The ranges of pods as the network reports them, unless they are the cluster file's.
+        self.network_ranges: Sequence[Prefix] = ()
         self.is_ready = False
         self.waiting_for = set(KUBERNETES if config.has_kubelet and config.runs_kubernetes else ())
         self.applied = Applied(env.clock)
@@ -296,9 +300,27 @@ class Services:
     ) -> None:
         """Start or stop a daemon for systemctl; only its pod can start a daemon that has one."""
         programs = self.faults.programs
+        if added is None and name in programs.unused:
+            raise OptionError(f"{name} is disabled by the settings of its pod; check its DaemonSet")
         if added is None and name in programs.held and not programs.is_crashed(name):
             raise OptionError(f"{name} has no running pod on this node; check its DaemonSet")
         await self.faults.change_program(name, ended, added)
+
+    def used_units(self) -> list[Unit]:
+        """Return the daemons that are meant to run."""
+        return [x for name, x in self.units.items() if name not in self.faults.programs.unused]
+
+    def routing_daemon(self) -> str:
+        """Return the unit that gives the machine its routes to pods."""
+        names = self.config.pod_network.units if self.router is None else self.units
+        return next(name for name in names if name not in self.faults.programs.unused)
+
+    def _set_pod_ranges(self, ranges: Sequence[Prefix]) -> None:
+        planned = self.config.pod_network.pod_cidrs
+        ranges = [each for each in ranges if each.version in self.config.families]
+        self.network_ranges = () if {*ranges} <= {*planned} else ranges
+        self.faults.pod_ranges[:] = dict.fromkeys((*planned, *ranges))
+        self.uplink.boundary.route_pods(self.faults.pod_ranges)
 
     def _daemon_env(self, name: str) -> RoleEnv:
         def ready(info: str) -> None:
@@ -335,6 +357,7 @@ class Services:
             unit_env=lambda name, env: self.faults.programs.unit(name).attach(env),
             units=self.units,
             host_namespaces=self.host_namespaces,
+            pod_ranges_changed=self._set_pod_ranges,
         )
 
     def _proxy_nodes(self) -> list[ProxyNode]:

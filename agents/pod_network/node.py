@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
@@ -116,6 +117,8 @@ class Machine:
     # which programs of the host run.
     units: Mapping[str, Unit] = field(default_factory=dict)
     host_namespaces: Callable[[], HostNamespaces] | None = None
+    # Reports the ranges from which pods get addresses, if users can change them.
+    pod_ranges_changed: Callable[[Sequence[Prefix]], None] = lambda ranges: None
 
 
 class UserspaceSwitch(Protocol):
@@ -158,6 +161,8 @@ class NodeNetwork:
     # True if the network's own BGP sessions announce LoadBalancer addresses to the routers.
     # Otherwise MetalLB's speaker does.
     peers_with_routers: bool = False
+    # The ``Network.units`` that the settings of ``configure_container`` leave stopped.
+    unused_units: Sequence[str] = ()
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run the daemons until cancelled."""
@@ -196,6 +201,13 @@ class NodeNetwork:
 
         This must change nothing, and raise UsageError if the container would fail.  Diagnosis uses
         it to find the responsible edit of the DaemonSet or the ConfigMap.
+        """
+        return ()
+
+    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[str]:
+        """Describe the container's settings that the cluster's state now keeps from applying.
+
+        Each text says what to do, and becomes a note of diagnosis.
         """
         return ()
 

@@ -40,6 +40,7 @@ from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenfor
 from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.metallb import kinds as metallb
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 
@@ -173,6 +174,15 @@ def with_journal(evidence: Evidence, journal: ObjectJournal) -> Evidence:
     )
 
 
+def _pod_range(planned: str, nodes: Mapping[str, NodeState]) -> str:
+    """Return the cluster file's range of pods, unless the network has replaced it."""
+    reported = next((each["pod_ranges"] for each in nodes.values() if "pod_ranges" in each), [])
+    ranges = [each for each in reported if planned and (":" in each) == (":" in planned)]
+    if not ranges or any(Prefix.parse_any(x).overlaps(Prefix.parse_any(planned)) for x in ranges):
+        return planned
+    return ranges[0]
+
+
 def evidence_of(
     status: ClusterStatus,
     states: Mapping[str, NodeState | str],
@@ -196,8 +206,8 @@ def evidence_of(
             hosts[name] = component["machine"]
     versions = versions_of(status)
     cidrs = {
-        4: (status.get("pod_cidr") or "", status.get("service_cidr") or ""),
-        6: (status.get("pod_cidr6", ""), status.get("service_cidr6", "")),
+        4: (_pod_range(status.get("pod_cidr") or "", nodes), status.get("service_cidr") or ""),
+        6: (_pod_range(status.get("pod_cidr6", ""), nodes), status.get("service_cidr6", "")),
     }
     pod_cidr, service_cidr = cidrs[4]
     # A cluster with only IPv4 needs no view of each version.

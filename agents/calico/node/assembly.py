@@ -155,6 +155,7 @@ class CalicoNode(NodeNetwork):
         prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name, families))
         self._mirror = Mirror(self._datastore, prefixes, None, env.log)
         self._mirror.subscribe((self._node_key,), self._node_changed)
+        self._mirror.subscribe((resource_prefix("IPPool"),), self._pools_changed)
 
     def _bird_commands(self) -> dict[str, Command]:
         socket, socket6 = (bird_ctl(self._config.control_socket, each) for each in (4, 6))
@@ -313,6 +314,9 @@ class CalicoNode(NodeNetwork):
         if self._node_key in keys and self._programmed.is_set():
             self._machine.annotations_changed()
 
+    def _pools_changed(self, keys: tuple[str, ...]) -> None:
+        self._machine.pod_ranges_changed([each.cidr for each in self._stored_pools()])
+
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Register the node; like upstream, keep its address if the method finds none."""
         from podwire.agents.calico.core.autodetection import parse_method
@@ -328,6 +332,7 @@ class CalicoNode(NodeNetwork):
                 f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
             )
         self._environment, self._registration.pools = environment, environment.pools
+        self.unused_units = () if environment.runs_bird else (BIRD,)
         lacks_pool = self._registration.awaits_pools and any(
             pool.cidr.version not in {each.cidr.version for each in self._stored_pools()}
             for pool in environment.pools
@@ -367,11 +372,28 @@ class CalicoNode(NodeNetwork):
             address = self._detect(method)[0]
         return [*wrong_interface_of(self._config, address.ip)]
 
+    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[str]:
+        """The variables that differ from the existing pools."""
+        from podwire.agents.calico.node.system_pod import COMMAND, environment_of
+        from podwire.agents.calico.node.variable_reasons import unused_variables
+
+        pools = environment_of(argv, env, self._settings).pools
+        if tuple(argv) == COMMAND and pools == self._settings.pools:
+            return ()  # The user has not written these variables.
+        keys = (resource_key("IPPool", each.name) for each in self._stored_pools())
+        stored = [self._mirror.items[key].value for key in keys if key in self._mirror.items]
+        return [*unused_variables(pools, env, stored)]
+
     def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
         """The node's commands, and those of the probes."""
         from podwire.agents.calico.node.system_pod import probe_commands
 
-        return {**self.commands, **probe_commands(unit, self._birds, self._programmed.is_set)}
+        return {
+            **self.commands,
+            **probe_commands(
+                unit, self._birds, self._programmed.is_set, lambda: BIRD not in self.unused_units
+            ),
+        }
 
     def annotations(self) -> Mapping[str, str]:
         """The addresses of Calico's Node, from when pods can start: one write reports both."""
@@ -384,7 +406,9 @@ class CalicoNode(NodeNetwork):
     def _inspector(self) -> Inspector:
         from podwire.agents.calico.node.inspector import Inspector
 
-        return Inspector(self._config, self._settings, self._mirror, self._birds)
+        return Inspector(
+            self._config, self._settings, self._mirror, self._birds, lambda: self._environment
+        )
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """The settings in Calico's resources that cannot work on this node."""
@@ -407,7 +431,11 @@ class CalicoNode(NodeNetwork):
         detected = [
             self._address if each == 4 else address6_of(self._config) for each in self._families
         ]
-        return list(misconfigurations(self._config, self._settings, items, missing, detected))
+        return list(
+            misconfigurations(
+                self._config, self._settings, items, missing, detected, self._environment
+            )
+        )
 
     def reasons(self, question: Question) -> Iterator[Reason]:
         """The protocols that birdc has disabled, and the fields that keep packets from arriving."""
@@ -440,7 +468,8 @@ class CalicoNode(NodeNetwork):
             for _, each in sorted(self._dataplanes.items())
             if each.programmed is not None
         ]
-        return [merged(felix), bird] if felix else [bird]
+        birds = [] if BIRD in self.unused_units else [bird]
+        return [merged(felix), *birds] if felix else birds
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""

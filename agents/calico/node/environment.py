@@ -67,9 +67,14 @@ class Environment(NamedTuple):
     """
 
     pools: tuple[FirstPool, ...]
-    runs_bird: bool = True
+    backend: str = "bird"
     felix: Mapping[str, object] = MappingProxyType({})
     ignored: tuple[str, ...] = ()
+
+    @property
+    def runs_bird(self) -> bool:
+        """Whether the backend needs BGP; as upstream, every unknown one does."""
+        return self.backend not in ("vxlan", "none")
 
 
 def pool_variable(version: int, field: str) -> str:
@@ -133,8 +138,7 @@ def read_environment(env: Mapping[str, str], pod_cidrs: Iterable[Prefix]) -> Env
         # The manifests always set the MTUs, and 0 stands for no choice.
         if value != 0 or "MTU" not in field:
             felix[field] = value
-    runs_bird = backend not in ("vxlan", "none")
-    return Environment(tuple(_read_pools(env, ranges)), runs_bird, felix, tuple(ignored))
+    return Environment(tuple(_read_pools(env, ranges)), backend, felix, tuple(ignored))
 
 
 def _read_felix(field: str, text: str) -> object:

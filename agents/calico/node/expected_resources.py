@@ -1,4 +1,4 @@
-"""Calico's resources as the cluster file describes them."""
+"""Calico's resources as the cluster file and calico-node's variables describe them."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
+    from podwire.agents.calico.node.environment import Environment
     from podwire.agents.calico.resources.edits import Resources
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.settings import CalicoNetworkSettings
+    from podwire.agents.calico.settings import CalicoNetworkSettings, FirstPool
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.net.topology import Machine
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 def expected_resources(
     config: NodeConfig,
     settings: CalicoNetworkSettings,
+    environment: Environment,
     present: Resources,
     nodes: Mapping[str, Machine],
 ) -> Resources:
@@ -41,13 +43,25 @@ def expected_resources(
         found += initial_resources(config, settings)
     elif settings.bgp_configuration:
         found.append(new_resource("BGPConfiguration", "default", settings.bgp_configuration))
-    found += _pools(settings, [each for key, each in present.items() if key[0] == "IPPool"])
+    pools = [each for key, each in present.items() if key[0] == "IPPool"]
+    found += _pools(_first_pools(settings, environment), pools)
     found += (_node(settings, x, each, present.get(("Node", x))) for x, each in nodes.items())
     return {(each["kind"], name_of(each)): each for each in found}
 
 
-def _pools(settings: CalicoNetworkSettings, present: list[Resource]) -> Iterator[Resource]:
-    for first in map(checked, map(default_pool, settings.pools)):
+def _first_pools(settings: CalicoNetworkSettings, environment: Environment) -> Iterator[FirstPool]:
+    """Yield a pool of each family that can work: the requested one, or else the cluster file's."""
+    by_version = {each.cidr.version: each for each in (*settings.pools, *environment.pools)}
+    for requested in by_version.values():
+        pool = requested._replace(node_selector="all()", disable_bgp_export=False)
+        if environment.runs_bird or pool.vxlan_mode != "Never":
+            yield pool
+        else:
+            yield pool._replace(ipip_mode="Never", vxlan_mode="Always")
+
+
+def _pools(wanted: Iterable[FirstPool], present: list[Resource]) -> Iterator[Resource]:
+    for first in map(checked, map(default_pool, wanted)):
         cidr = read_cidr(first["spec"]["cidr"])
         pools = [
             each for each in present if read_cidr(each["spec"]["cidr"]).version == cidr.version

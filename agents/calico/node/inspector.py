@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.cni.plugin import FailedRequest
     from podwire.agents.calico.node.bird import NodeBird
+    from podwire.agents.calico.node.environment import Environment
     from podwire.agents.calico.node.reasons import Counterfactuals
     from podwire.agents.calico.resources.edits import Resources
     from podwire.agents.calico.settings import CalicoNetworkSettings
@@ -40,7 +41,9 @@ class Inspector:
         settings: CalicoNetworkSettings,
         mirror: Mirror,
         birds: Mapping[int, NodeBird],
+        environment: Callable[[], Environment | None],
     ) -> None:
+        self._environment = environment
         self._config, self._settings, self._mirror, self._birds = config, settings, mirror, birds
         self._batch: Counterfactuals | None = None
         self._batch_journal = received_journal()
@@ -56,7 +59,12 @@ class Inspector:
         if self._batch is None or journal is not self._batch_journal:
             is_strict = not all(self._sessions().values())
             self._batch = Counterfactuals(
-                self._config, self._settings, self._mirror.items, journal, is_strict=is_strict
+                self._config,
+                self._settings,
+                self._mirror.items,
+                journal,
+                is_strict=is_strict,
+                environment=self._environment(),
             )
             self._batch_journal = journal
             asyncio.get_running_loop().call_soon(setattr, self, "_batch", None)
@@ -75,6 +83,8 @@ class Inspector:
 
     def of_sessions(self) -> list[Misconfiguration]:
         """Return the settings because of which sessions are down or missing."""
+        if (environment := self._environment()) and not environment.runs_bird:
+            return []
         sessions = self._sessions()
         down = [ip for ip, is_up in sessions.items() if not is_up]
         routers = [ip for ip in self._needed_routers() if not sessions.get(ip)]

@@ -6,6 +6,7 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents.calico.node.environment import BACKEND
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
@@ -20,6 +21,7 @@ from podwire.emulator.net.faults import FELIX
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    from podwire.agents.calico.node.environment import Environment
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.pod_network.node_config import NodeConfig
@@ -32,6 +34,7 @@ def misconfigurations(
     items: Mapping[str, KVPair],
     missing_passwords: Sequence[str],
     detected: Sequence[Address],
+    environment: Environment | None = None,
 ) -> Iterator[Misconfiguration]:
     """Yield the problems of a node; ``items`` is its copy of the datastore.
 
@@ -60,6 +63,9 @@ def misconfigurations(
     # With VXLAN, felix writes the routes.
     routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
     has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
+    if environment is not None and not environment.runs_bird:
+        yield from (_pool_without_bird(environment, pool) for pool in routed if has_others)
+        return
     has_mesh = settings.get("nodeToNodeMeshEnabled") is not False
     # With an AS per rack, ``Inspector`` finds the BGPPeers that are missing.
     lacks_mesh = bool(routed) and has_others and not (has_mesh or calico.as_per_rack)
@@ -91,7 +97,9 @@ def misconfigurations(
             yield from _tunnel_to_router(config, pool, ip)
         # A BGPPeer may advertise the pods to the router.
         if mode == "Never" and not (peers or calico.as_per_rack):
-            uses_vxlan = version == 6 or calico.vxlan_mode != "Never"
+            uses_vxlan = version == 6 or any(
+                each.vxlan_mode != "Never" for each in (environment or calico).pools
+            )
             tunnel = "vxlanMode" if uses_vxlan else "ipipMode"
             yield from _no_tunnel_across_router(config, pool, tunnel, ip)
 
@@ -127,6 +135,19 @@ def _wrong_address(name: str, stated: str, detected: Address) -> Misconfiguratio
         f"{foreign_address(name, stated, format_ip(detected.ip))}.",
         "Correct the detected address",
         command=patch_command("node", name, bgp={field: str(detected)}),
+    )
+
+
+def _pool_without_bird(environment: Environment, pool: str) -> Misconfiguration:
+    """Describe a pool whose routes need BGP, on a node without BIRD."""
+    return Misconfiguration(
+        "no-bgp-peers",
+        f"IPPool {pool} does not use VXLAN, so its routes need BGP, but calico-node has "
+        f"{BACKEND}={environment.backend} (calico_backend) and runs no BIRD: nodes learn no "
+        "routes to each other's pods.",
+        "Set the backend to bird, or use VXLAN",
+        command=patch_command("ippool", pool, ipipMode="Never", vxlanMode="Always"),
+        is_local=False,
     )
 
 

@@ -1,7 +1,8 @@
 """Finds the change of Calico's resources because of which traffic, a session or a new pod fails.
 
 Each correction of ``changes/trials.py`` is applied to a copy, on which the daemons' cores run
-again.  The guesses are the differences from the resources that the cluster file describes.
+again.  The guesses are the differences from the resources that the cluster file and the
+variables of calico-node describe.
 
 Enabling the mesh repairs almost any fault of a cluster whose users have configured their own
 peerings, but it takes their design apart.  It is therefore a last resort, as is a repair that
@@ -24,10 +25,12 @@ from podwire.agents.calico.ipam.core.pools import (
     read_pools,
 )
 from podwire.agents.calico.node.corrections import GROUPS, commands_for, corrected
+from podwire.agents.calico.node.environment import Environment
 from podwire.agents.calico.node.expected_resources import expected_resources
 from podwire.agents.calico.node.misconfigurations import foreign_address
 from podwire.agents.calico.node.replica import Loss, Replica, Scene
 from podwire.agents.calico.node.tunnel import KINDS
+from podwire.agents.calico.node.variable_reasons import felix_variable
 from podwire.agents.calico.resources.edits import REMOVE_RULE, guesses_for, replaces_design
 from podwire.agents.calico.resources.kinds import (
     labels_of,
@@ -86,7 +89,9 @@ class Counterfactuals:
         journal: ObjectJournal,
         *,
         is_strict: bool,
+        environment: Environment | None = None,
     ) -> None:
+        self._environment = environment or Environment(settings.pools)
         self._config, self._settings, self._is_strict = config, settings, is_strict
         self._topology, self._journal = config.topology, journal
         by_address = config.kubernetes_name != config.name
@@ -237,7 +242,8 @@ class Counterfactuals:
             for kind in KINDS:
                 address = dig(self._stored.get(("Node", name, "")), "spec", *kind.path)
                 tunnels.add(ip_or_none(str(address)) or 0)
-        return Scene(self._topology, version, nodes, pods, "", self._is_strict, frozenset(tunnels))
+        scene = Scene(self._topology, version, nodes, pods, "", self._is_strict, frozenset(tunnels))
+        return scene._replace(environment=self._environment)
 
     def _explain(self, scene: Scene, check: Callable[[Replica], Loss | None]) -> Reason | None:
         nodes = [*scene.nodes]
@@ -263,7 +269,7 @@ class Counterfactuals:
         repair = trials.best(self._repairs(resources, _OF_ROUTING, nodes, works), is_last_resort)
         after = self._replica(scene, resources, repair)
         if not repair or after is None:
-            return None
+            return _felix_variable(scene, resources, check, loss)
         if is_last_resort(repair) and (reason := self._incomplete_design()):
             return reason
         if not loss.kind or (loss.kind == "route-missing" and after.sessions - before.sessions):
@@ -340,7 +346,9 @@ class Counterfactuals:
         self, resources: Resources, nodes: Sequence[str], kinds: Sequence[str] = _OF_ROUTING
     ) -> list[Correction]:
         machines = {name: self._machines[name] for name in nodes}
-        expected = expected_resources(self._config, self._settings, resources, machines)
+        expected = expected_resources(
+            self._config, self._settings, self._environment, resources, machines
+        )
         wanted = {key: each for key, each in expected.items() if key[0] in kinds}
         return guesses_for(resources, wanted)
 
@@ -370,6 +378,19 @@ class Counterfactuals:
         commands = commands_for(repair, min(each.name for each in self._machines.values()))
         subject = repair[0].key.kind, repair[0].key.name, ""
         return Reason(loss.kind, f"{cause}.", remedy_of(repair), commands, loss.effect, subject)
+
+
+def _felix_variable(
+    scene: Scene, resources: Resources, check: Callable[[Replica], Loss | None], loss: Loss
+) -> Reason | None:
+    """Name the variable of felix without which nothing is lost."""
+    overrides = scene.environment.felix
+    for field, value in overrides.items():
+        others = {name: each for name, each in overrides.items() if name != field}
+        without = scene._replace(environment=scene.environment._replace(felix=others))
+        if check(Replica(without, resources)) is None:
+            return felix_variable(field, value, loss)
+    return None
 
 
 def _fingerprint(resources: Resources) -> str:

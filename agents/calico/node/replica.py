@@ -25,6 +25,7 @@ from podwire.agents.calico.felix.core.network import network_of, workload_route
 from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.ipam.core.pools import pool_of, read_pools
 from podwire.agents.calico.node.bird import TIMERS, link_address
+from podwire.agents.calico.node.environment import Environment
 from podwire.agents.calico.node.tunnel import KINDS, address_of, needed_pools, with_address
 from podwire.agents.calico.resources.kinds import resource_key
 from podwire.agents.calico.store.datastore import KVPair
@@ -68,6 +69,8 @@ class Scene(NamedTuple):
     is_strict: bool = False
     # The addresses in ``pods`` that are those of tunnels; they change with the pools.
     tunnels: frozenset[int] = frozenset()
+    # The variables of calico-node, which are taken to be the same on all nodes.
+    environment: Environment = Environment(())
 
 
 class Loss(NamedTuple):
@@ -102,7 +105,7 @@ class Replica:
         state, configs = reader.read(owned), {}
         for name, machine in scene.nodes.items():
             self._run_felix(name, machine, items, blocks)
-            if config := self._run_confd(name, machine, state):
+            if scene.environment.runs_bird and (config := self._run_confd(name, machine, state)):
                 configs[machine.name] = config
         for name, config in (self._router_configs(configs) | configs).items():
             kernel = self._kernel(name)
@@ -135,7 +138,8 @@ class Replica:
     def _run_felix(
         self, name: str, machine: Machine, items: Mapping[str, KVPair], blocks: tuple[Block, ...]
     ) -> None:
-        state = read_state(items, name, Host(machine.nic.name), self._scene.version)
+        host = Host(machine.nic.name, overrides=dict(self._scene.environment.felix))
+        state = read_state(items, name, host, self._scene.version)
         network = network_of(replace(state, blocks=blocks))
         self._felix[machine.name] = _Felix(state, network)
         alone = [ip for block in blocks for ip, holder in block.borrowed if holder == name]
@@ -233,12 +237,12 @@ class Replica:
 
     @cached_property
     def paths(self) -> set[tuple[str, int]]:
-        """Each machine with BIRD, and the addresses that it reaches; one for each pod subnet."""
+        """Each node and BGP router, and the addresses that it reaches; one for each pod subnet."""
         samples = {}
         for ip, node in self._scene.pods.items():
             if node in self._scene.nodes and ip not in self._scene.tunnels:
                 samples[node, ip >> _SAMPLED_BITS] = ip
-        pairs = ((name, ip) for name in self._speakers for ip in samples.values())
+        pairs = ((name, ip) for name in {*self._speakers, *self._felix} for ip in samples.values())
         return {(name, ip) for name, ip in pairs if self.loss(name, ip) is None}
 
     def wants_session(self, name: str, peer: str) -> bool:

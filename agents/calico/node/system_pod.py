@@ -125,7 +125,10 @@ def read_mtu(data: Mapping[str, str], families: Collection[int]) -> int:
 
 
 def probe_commands(
-    unit: Callable[[str], Unit], birds: Mapping[int, NodeBird], is_programmed: Callable[[], bool]
+    unit: Callable[[str], Unit],
+    birds: Mapping[int, NodeBird],
+    is_programmed: Callable[[], bool],
+    runs_bird: Callable[[], bool] = lambda: True,
 ) -> dict[str, Command]:
     """Return ``calico-node`` and its successor ``calico``, for the container's probes and hook."""
 
@@ -135,6 +138,8 @@ def probe_commands(
                 return f"felix is not {check.partition('-')[2]}: its health port does not answer"
             is_late = check == "felix-ready" and not is_programmed()
             return "felix is not ready: readiness probe reporting 503" if is_late else ""
+        if not runs_bird():
+            return ""
         version = 6 if check.startswith("bird6") else 4
         bird = birds.get(version)
         if check.endswith("-live"):

@@ -32,7 +32,7 @@ from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.records import NeighState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
@@ -93,9 +93,9 @@ class BoundaryStack:
             if ip > IP_MAX:
                 # Unlike ARP, neighbor discovery does not find an address of another interface.
                 root.neigh_replace(nic.name, ip, eth0.mac, NeighState.PERMANENT)
-        if (pods := config.pod_network.pod_cidr6) is not None:
-            # IPv6 often has no NAT, and pods need the API server and the name server.
-            root.route_replace(Route(pods, dev=nic.name, gateway=config.ip6))
+        self._nic, self._node_ip6 = nic.name, config.ip6
+        self._pod_routes: list[Route] = []
+        self.route_pods(config.pod_network.pod_cidrs)
         for own, site in ranges:
             _add_routes(root, own, site)
         if config.shares_network and not is_routed:
@@ -121,6 +121,19 @@ class BoundaryStack:
         self.network = StackNetwork(root, loop)
         resolver = HostResolver.of(config.external_dns) if config.external_dns else None
         self._name_servers = {ip: NameServer(self.network, resolver, machine) for ip in gateways}
+
+    def route_pods(self, ranges: Iterable[Prefix]) -> None:
+        """Route the pods' IPv6 ranges through the node.
+
+        IPv6 often has no NAT, and pods need the API server and the name server.
+        """
+        root, known = self.root, self._pod_routes
+        routes = [Route(x, dev=self._nic, gateway=self._node_ip6) for x in ranges if x.version == 6]
+        for route in (each for each in known if each not in routes):
+            root.route_del(route)
+        for route in (each for each in routes if each not in known):
+            root.route_replace(route)
+        self._pod_routes = routes
 
     async def start(self, node: StackNetwork) -> None:
         """Listen on the relayed addresses; on those of the node itself in its own kernel."""

@@ -357,9 +357,10 @@ class Handlers:
         report = ProtocolReport(self._config.name, now, set(call.param("ignored", list)))
         with report.cleanup:
             if self._watch_protocol(report):
-                is_router = self._services.router is not None
-                daemon, *_ = self._services.units if is_router else self._config.pod_network.units
+                daemon = self._services.routing_daemon()
                 async for each in report.batches(daemon, self._services.units[daemon].gate):
+                    if daemon != self._services.routing_daemon():
+                        return  # The viewer subscribes again.
                     yield each
                     if fields := subnets.change(self._env.clock.monotonic()):
                         report.add("subnets", "", routine=True, **fields)

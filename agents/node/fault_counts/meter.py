@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.fault_counts.exec_probes import Connection
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.faults import Impairment, LinkFault, Target
     from podwire.emulator.net.stack.devices.underlay import Egress
     from podwire.emulator.net.stack.kernel import Kernel
@@ -111,6 +112,7 @@ class FaultMeter:
         kernel: Kernel,
         boundary: Kernel,
         list_pods: Callable[[], Iterable[tuple[str, Sequence[str]]]],
+        pod_ranges: Sequence[Prefix],
     ) -> None:
         # If it is set, it is called for each packet that a client of the user's sends.
         self.on_request: Callable[[], None] | None = None
@@ -118,7 +120,7 @@ class FaultMeter:
         self._kernel = kernel
         self._kernels = (kernel, boundary)
         self._tunnels = Tunnels(kernel.root)
-        self.ownership = Ownership(kernel, config.topology, config.pod_network.pod_cidrs, list_pods)
+        self.ownership = Ownership(kernel, config.topology, pod_ranges, list_pods)
         self._tallies: dict[LinkFault, Tally] = {}
         # The tallies of the faults between machines; those of different owners can share a key.
         self._at_nics: dict[Impairment, list[Tally]] = {}

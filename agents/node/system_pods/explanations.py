@@ -33,6 +33,7 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
     if start is None:
         state["create"] = create(system.daemon_set(), config.nodes[0].name)
     elif not start.error:
+        state["overruled"] = [*pods.overruled(system, start.settings)]
         state["unapplied"] = unapplied(system, start.settings, pods.config_map(system))
         state["ignored"] = [x for own in system.containers for x in pods.ignored.get(own.name, ())]
     else:

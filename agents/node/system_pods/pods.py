@@ -116,7 +116,7 @@ class SystemPods:
         programs = self._programs
         for pod in self.systems:
             units = (unit for each in pod.containers for unit in each.units)
-            down = [each for each in units if each in programs.held]
+            down = [each for each in units if each in programs.held.difference(programs.unused)]
             if down := [each for each in down if not programs.is_crashed(each)]:
                 yield (
                     f"{' and '.join(down)} {'are' if down[1:] else 'is'} not running: DaemonSet "
@@ -191,6 +191,7 @@ class SystemPods:
         try:
             if system.name != KUBE_PROXY:
                 self._network.configure_container(settings.argv, settings.env)
+                self._programs.unused = self._network.unused_units
                 return self._network.configure_pod(settings.data)
             self.proxies, ignored = self._read_proxies(settings)
         except PodwireError as error:
@@ -238,6 +239,12 @@ class SystemPods:
             return self._network.check_pod(settings.argv, settings.env, settings.data)
         self._read_proxies(settings)
         return ()
+
+    def overruled(self, system: SystemPod, settings: Settings) -> Sequence[str]:
+        """See ``NodeNetwork.overruled_settings``."""
+        if system.name == KUBE_PROXY:
+            return ()
+        return self._network.overruled_settings(settings.argv, settings.env)
 
     def proxy_edits(self, version: int) -> Iterator[tuple[Edit, ProxyNode]]:
         """Yield each edit of kube-proxy's settings, and those of an IP version without it."""

@@ -375,6 +375,8 @@ class SystemPodState(TypedDict):
     unapplied: list[str]
     # Each setting of the pod without effect, with what happens instead; nodes before 0.7.0 omit it.
     ignored: NotRequired[list[str]]
+    # The settings that the cluster's state keeps from applying, each with what to do.
+    overruled: NotRequired[list[str]]
     # Only if it rejects its settings; the cause is a clause.
     failure: NotRequired[Reason]
     # Only without a pod on this node: the command that installs the DaemonSet.
@@ -499,6 +501,8 @@ class NodeState(VersionState):
     links: list[ImpairedLink]
     misconfigurations: list[Misconfigured]
     system_pods: NotRequired[list[SystemPodState]]
+    # Only if they differ from the cluster file's: the ranges from which pods get addresses.
+    pod_ranges: NotRequired[list[str]]
     shared_settings: NotRequired[list[SharedSettings]]
     balancer: NotRequired[BalancerSettings]
     # Whether its pod network enforces NetworkPolicies.

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.kubeproxy.configuration import FILE
 from podwire.agents.kubeproxy.core.reasons import is_for, why_not_forwarded
 from podwire.agents.kubeproxy.core.verdict import Connection, verdict
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.changes.received import received_journal
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.counterfactuals import named
@@ -20,7 +24,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig
     from podwire.agents.node.services import Services
     from podwire.agents.node.system_pods.edits import Edit
-    from podwire.emulator.host.control.reasons import Question, Reason
+    from podwire.emulator.host.control.reasons import Question
+    from podwire.emulator.net.addr import Prefix
 
 # A remedy raises the conntrack limit directly on so many nodes.
 MAX_RAISED: Final = 8
@@ -59,6 +64,11 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
         elif result.is_forwarded and actual.is_masqueraded and not result.is_masqueraded:
             so = f"kube-proxy masquerades connections to {name}, and policies see a node's address"
             yield edit.reason("policy-masquerade", so)._replace(is_detail=True)
+    pool = next((each for each in services.network_ranges if source in each), None)
+    if pool and node.cluster_cidr and actual.is_masqueraded:
+        corrected = replace(node, cluster_cidr=pool)
+        if not verdict(service, endpoints, corrected, connection).is_masqueraded:
+            yield _outside_cluster_cidr(services, node.cluster_cidr, pool, name)
     if not actual.is_forwarded:
         others = _nodes_of(services, endpoints.values())
         reason = why_not_forwarded(
@@ -66,6 +76,26 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
         )
         if reason:
             yield reason
+
+
+def _outside_cluster_cidr(services: Services, known: Prefix, pool: Prefix, name: str) -> Reason:
+    """Explain that kube-proxy takes the pods of a pool for clients outside the cluster."""
+    cause = (
+        f"The pods' range {pool} is outside kube-proxy's clusterCIDR {known}, so kube-proxy "
+        f"masquerades their connections to {name}, and policies see a node's address."
+    )
+    remedy, commands = f"Use a pool within {known}, which is the cluster's podCIDR", []
+    pods = services.system_pods
+    if pods is not None and pods.last_start(proxy := pods.systems[0]):
+        text = pods.config_map(proxy).get(FILE, "").replace(str(known), str(pool))
+        patch = json.dumps({"data": {FILE: text}})
+        target = f"configmap/{proxy.config_map}"
+        remedy = f"Set clusterCIDR to {pool}, and restart kube-proxy"
+        commands = [
+            ["kubectl", "-n", proxy.namespace, "patch", target, "-p", patch],
+            proxy.restart(),
+        ]
+    return Reason("policy-masquerade", cause, remedy, commands, is_detail=True)
 
 
 def _of_conntrack(services: Services, edits: Iterable[tuple[Edit, NodeConfig]]) -> Iterator[Reason]:

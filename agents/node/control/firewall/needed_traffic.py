@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Blocked
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
 
 # Forwarding is evaluated for this many pairs of a pod and a port, and this many node ports.
@@ -80,7 +81,7 @@ def blocked(
         check = _Check(config, kernel, version)
         for need in _needs(config, kernel, machines, node_ports, version):
             check.local(need)
-        check.forwarded(pods)
+        check.forwarded(pods, [*services.network_ranges, *config.pod_network.pod_cidrs])
         known = cached[version] = (key, list(check.found.values()))
     return known[1]
 
@@ -206,10 +207,10 @@ class _Check:
                 repair = self._undo_for(example, verdict) or verdict.repair(flow.match)
                 self._add(need, direction, verdict, names, repair)
 
-    def forwarded(self, pods: Sequence[tuple[int, str, int]]) -> None:
+    def forwarded(self, pods: Sequence[tuple[int, str, int]], ranges: Sequence[Prefix]) -> None:
         """Evaluate connections between the node's pods and a pod on another node."""
         root, run = self._root, self._runs[self._version]
-        cidr = next(e for e in self._config.pod_network.pod_cidrs if e.version == self._version)
+        cidr = next(each for each in ranges if each.version == self._version)
         remote = next(
             (
                 route.dst.network + 2

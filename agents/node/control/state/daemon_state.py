@@ -130,12 +130,13 @@ def subnets_of(ns: NetNs, services: Services) -> list[str]:
     declared = () if services.pods is None else services.pods.pod_subnets()
     if declared is not None:
         return [*declared]
-    return [
+    subnets = (
         str(route.dst)
-        for pods in services.config.pod_network.pod_cidrs
+        for pods in services.faults.pod_ranges
         for route in ns.layer(pods.network).main
         if route.type is RouteType.BLACKHOLE and route.dst.network in pods
-    ]
+    )
+    return [*dict.fromkeys(subnets)]
 
 
 def proxy_state(services: Services, *, brief: bool) -> ProxyState:

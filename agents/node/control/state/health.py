@@ -22,7 +22,7 @@ def daemon_faults(services: Services) -> list[DaemonFault]:
     found: list[DaemonFault] = []
     programs = services.faults.programs
     for name, unit in services.units.items():
-        if unit.gate.is_healthy:
+        if unit.gate.is_healthy or name in programs.unused:
             continue
         if name in programs.held and not programs.is_crashed(name):
             state = "no-pod"

@@ -46,7 +46,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "dns_port": _dns_port(kernel),
         "resolvers": resolvers(services.kubelet),
         "pod_names": _pod_names(kernel, services),
-        "daemons": {unit.name: unit.state for unit in services.units.values()},
+        "daemons": {unit.name: unit.state for unit in services.used_units()},
         "proxy": daemon_state.proxy_state(services, brief=brief),
         "detours": {} if services.pods is None else {**services.pods.detours()},
         "detour_reasons": {} if services.pods is None else {**services.pods.detour_reasons()},
@@ -58,6 +58,8 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "shared_settings": [each.shared for each in wants if each.shared],
         "balancer": daemon_state.balancer_settings(services),
     }
+    if ranges := services.network_ranges:
+        state["pod_ranges"] = [*map(str, ranges)]
     if members := member_list(services, wants):
         state["member_list"] = members
     if kubelet := services.kubelet:
