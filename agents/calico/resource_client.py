@@ -154,6 +154,18 @@ class ResourceClient:
             raise UpdateConflictError(label) from None
         return _with_version(ready, revision)
 
+    async def exchange(self, old: Resource, new: Resource | None) -> None:
+        """Replace or delete a resource in one write, even if its immutable fields change.
+
+        Raises UpdateConflictError or DoesNotExistError if ``old`` is out of date.
+        """
+        key, revision = key_of_resource(old), int(old["metadata"]["resourceVersion"])
+        if new is None:
+            await self._datastore.commit(Delete(key, revision))
+        else:
+            stored = self._to_datastore(prepare(new))
+            await self._datastore.commit(Update(KVPair(key, stored, revision)))
+
     async def apply(self, resource: Resource, *, keep_labels: bool = False) -> Resource:
         """Create a resource, or replace the stored one but for its uid and creation time.
 

@@ -223,6 +223,12 @@ class CalicoNetworkSettings(Network):
         return tuple(pools)
 
     @property
+    def has_default_pools(self) -> bool:
+        """Whether the cluster file leaves the pools as they are, except for their ranges."""
+        is_given = bool(self.given & {"blockSize", "ipipMode", "natOutgoing"})
+        return not (is_given or self.as_per_rack or self.vxlan_mode != "Never")
+
+    @property
     def bgp_configuration(self) -> dict[str, Any]:
         """The fields of the default BGPConfiguration that differ from Calico's defaults."""
         spec: dict[str, Any] = {}

@@ -320,7 +320,11 @@ class CalicoNode(NodeNetwork):
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Register the node; like upstream, keep its address if the method finds none."""
         from podwire.agents.calico.core.autodetection import parse_method
-        from podwire.agents.calico.node.system_pod import AUTODETECTION, environment_of
+        from podwire.agents.calico.node.system_pod import (
+            AUTODETECTION,
+            environment_of,
+            own_versions,
+        )
 
         environment = environment_of(argv, env, self._settings)
         method, before = env.get(AUTODETECTION, ""), self._address
@@ -337,8 +341,9 @@ class CalicoNode(NodeNetwork):
             pool.cidr.version not in {each.cidr.version for each in self._stored_pools()}
             for pool in environment.pools
         )
+        versions = self._registration.own_versions = own_versions(argv, env)
         # The boot has run the startup for the first container.
-        if self._has_had_container or self._address != before or lacks_pool:
+        if self._has_had_container or self._address != before or lacks_pool or versions:
             self._registration.repeat()
         self._has_had_container = True
 

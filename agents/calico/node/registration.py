@@ -29,7 +29,7 @@ from podwire.emulator.net.topology import Address
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterator
 
     from podwire.agents.calico.cni.plugin import CalicoCni
     from podwire.agents.calico.ipam.ipam import Ipam
@@ -80,6 +80,9 @@ class Registration:
         self.awaits_pools = config.system_pods and may_be_late
         # What the startup creates if an IP family has no pool.
         self.pools = () if self.awaits_pools else settings.pools
+        # The IP versions whose pools the user's own calico-node describes; None before it runs.
+        self.own_versions: Collection[int] | None = None
+        self._has_own_pools = False
         # In whole seconds, like the timestamps of objects.
         self._booted_at = int(machine.env.clock.time())
 
@@ -122,6 +125,8 @@ class Registration:
         machine = self._machine
 
         async def attempt() -> None:
+            if self.own_versions and not self._has_own_pools:
+                await self._move_to_own_pools(self.own_versions)
             await self._register()
             # Deleting a Node deletes its endpoints, and frees their addresses for other pods.
             if lost := await self._without_endpoint(cni.connected()):
@@ -134,6 +139,18 @@ class Registration:
                 await self._retry(attempt)
             except UsageError as error:  # another node has the address
                 machine.unit_env(FELIX, machine.env).log.error("%s", error)
+
+    async def _move_to_own_pools(self, versions: Collection[int]) -> None:
+        from podwire.agents.calico.node.own_pools import leave_old_blocks, replace_supplied
+
+        machine = self._machine
+        await replace_supplied(self._resources, versions, self.pools)
+        name = self._config.kubernetes_name
+        if old := await leave_old_blocks(name, self._resources, self._ipam):
+            log = machine.unit_env(FELIX, machine.env).log
+            log.info("Restarting %d pods whose addresses are of an earlier IP pool", len(old))
+            machine.renew_pods(old)
+        self._has_own_pools = True
 
     async def _without_endpoint(self, sandbox_ids: list[str]) -> list[str]:
         endpoints = await self._resources.list("WorkloadEndpoint") if sandbox_ids else ()
@@ -169,7 +186,14 @@ class Registration:
             initial=self._initial_resources,
             # Autodetection can select an address that all nodes have, such as that of docker0.
             is_added=is_added and address.ip in (config.ip, config.machine.ip),
+            supplies_pools=self._supplies_pools(),
         )
+
+    def _supplies_pools(self) -> bool:
+        """Return whether no user has chosen the pools, apart from the cluster's range."""
+        settings = self._settings
+        is_chosen = self.own_versions is not None or self.pools != settings.pools
+        return self._config.system_pods and settings.has_default_pools and not is_chosen
 
     def _initial_resources(self) -> Iterator[Resource]:
         if reserved := self._settings.reserved:

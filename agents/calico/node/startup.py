@@ -60,6 +60,8 @@ class NodeFacts:
     initial: Callable[[], Iterable[Resource]] = tuple
     ipv6: str = ""
     is_added: bool = False
+    # The ``pools`` give way to those of a calico-node that the user installs.
+    supplies_pools: bool = False
 
     @property
     def addresses(self) -> dict[str, str]:
@@ -85,7 +87,12 @@ async def start_node(
         spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
         missing.append(new_resource("FelixConfiguration", "default", spec))
     present = {version_of(str(spec_of(pool).get("cidr"))) for pool in pools.values()}
-    missing += [default_pool(pool) for pool in facts.pools if pool.cidr.version not in present]
+    first = [default_pool(pool) for pool in facts.pools if pool.cidr.version not in present]
+    if first and facts.supplies_pools:
+        from podwire.agents.calico.resources.supplied_pools import marked
+
+        first = [*map(marked, first)]
+    missing += first
     for resource in missing:
         with contextlib.suppress(AlreadyExistsError):
             await resources.create(resource)

@@ -9,7 +9,10 @@ from podwire.agents.bird.core.states import State
 from podwire.agents.calico.node import fixed_settings
 from podwire.agents.calico.node.environment import (
     BACKEND,
+    NO_DEFAULT_POOLS,
+    POOL_FIELDS,
     VARIABLES,
+    pool_variable,
     read_environment,
     variables_of,
 )
@@ -46,7 +49,9 @@ CALICO_NODE: Final = Syntax(
 
 
 def _from_config(name: str, key: str) -> dict[str, Any]:
-    return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
+    # A user's ConfigMap that takes the place of the supplied one may lack the key.
+    reference = {"name": CONFIG_MAP, "key": key, "optional": True}
+    return {"name": name, "valueFrom": {"configMapKeyRef": reference}}
 
 
 def _variables(settings: CalicoNetworkSettings) -> dict[str, str]:
@@ -69,6 +74,20 @@ def environment_of(
     if tuple(argv) == COMMAND and CLUSTER_TYPE not in env:
         env = {**_variables(settings), "FELIX_VXLANMTUV6": env.get("FELIX_VXLANMTU", ""), **env}
     return read_environment(env, (pool.cidr for pool in settings.pools))
+
+
+def own_versions(argv: Sequence[str], env: Mapping[str, str]) -> list[int] | None:
+    """Return the IP versions whose pools a container describes; None for the supplied one.
+
+    No other manifest has its command, and edits of its variables leave existing pools alone.
+    """
+    if tuple(argv) == COMMAND:
+        return None
+    if env.get(NO_DEFAULT_POOLS, "").lower() == "true":
+        return [4, 6]
+    # Upstream's manifest has a variable of the IPv6 pool although it disables IPv6.
+    versions = (4,) if env.get("FELIX_IPV6SUPPORT") == "false" else (4, 6)
+    return [x for x in versions if any(pool_variable(x, field) in env for field in POOL_FIELDS)]
 
 
 def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
