@@ -12,11 +12,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of, sub
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of, sub
 from podwire.emulator.kube.apimachinery.patch.lastapplied import ANNOTATION as LAST_APPLIED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
@@ -27,7 +27,6 @@ HELM: Final = "Helm"
 _APPLYING: Final = ("kubectl apply", "kubectl diff")
 # What users edit in the kinds that have no generation.
 _CONTENT: Final = ("data", "rules", "subjects")
-_HOST_NETWORK: Final = ("spec", "template", "spec", "hostNetwork")
 
 
 def is_managed_by_user(stored: Object) -> bool:
@@ -107,7 +106,15 @@ def is_replacement(manifest: Object, supplied: Object, program: str) -> bool:
         return True
     if metadata.get("uid") or metadata.get("resourceVersion"):
         return False
-    if any(key in supplied and key not in manifest for key in _CONTENT):
-        return False
-    has_keys = {*(supplied.get("data") or ())} <= {*(manifest.get("data") or ())}
-    return has_keys and dig(manifest, *_HOST_NETWORK) == dig(supplied, *_HOST_NETWORK)
+    return {*_essentials(supplied)} <= {*_essentials(manifest)}
+
+
+def _essentials(obj: Object) -> Iterator[str]:
+    """Name the parts of an object that a daemon cannot do without."""
+    yield from (key for key in _CONTENT if key in obj)
+    yield from (f"data.{key}" for key in obj.get("data") or ())
+    pod = dig(obj, "spec", "template", "spec")
+    if dig(pod, "hostNetwork"):
+        yield "hostNetwork"
+    if any(dig(volume, "configMap") for volume in items(pod, "volumes")):
+        yield "volumes.configMap"
