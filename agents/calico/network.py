@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.calico.settings import CalicoNetworkSettings, bird_ctl
 from podwire.agents.pod_network import Traffic
+from podwire.agents.pod_network.settings import UpstreamManifest
 from podwire.emulator.net.faults import BIRD, FELIX
 
 if TYPE_CHECKING:
@@ -45,6 +46,10 @@ class Calico(CalicoNetworkSettings):
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     policy_unit: ClassVar[str] = FELIX
     account: ClassVar[str] = "calico-node"
+    manifest = UpstreamManifest(
+        "https://raw.githubusercontent.com/projectcalico/calico/v3.32.1/manifests/calico.yaml",
+        "192.168.0.0/16",
+    )
 
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """The address of its BGP speaker and the path of BIRD's control socket."""

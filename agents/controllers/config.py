@@ -51,6 +51,8 @@ class ControllersConfig:
     signing_key: str = ""
     """The file with its key."""
     cluster_dns: str = ""
+    # If False, the nodes may stay NotReady, so cluster DNS does not wait for them.
+    expects_network: bool = True
     """The address of the cluster's DNS server; none is installed if empty."""
     balancer_pool: str = ""
     """The addresses of LoadBalancer Services to which no IPAddressPool applies; a range for

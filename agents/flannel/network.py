@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from podwire.agents.flannel.settings import FlannelNetworkSettings
+from podwire.agents.pod_network.settings import UpstreamManifest
 from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
@@ -35,6 +36,10 @@ class Flannel(FlannelNetworkSettings):
     units: ClassVar[tuple[str, ...]] = (FLANNELD,)
     protocol_view = "flannel", Path(__file__).with_name("protocol.yaml")
     is_passive: ClassVar[bool] = True
+    manifest = UpstreamManifest(
+        "https://github.com/flannel-io/flannel/releases/latest/download/kube-flannel.yml",
+        "10.244.0.0/16",
+    )
 
     def warm_up(self) -> None:
         """Import the modules that nodes need, and learn to read their rules."""

@@ -72,6 +72,8 @@ class KubeletConfig:
     cluster_dns: str = ""
     cluster_domain: str = "cluster.local"
     network_up: tuple[str, str] = ROUTE_CREATED
+    # If False, the node may stay NotReady, so the kubelet's start does not wait for that to end.
+    expects_network: bool = True
     labels: dict[str, str] = field(default_factory=dict)
     taints: tuple[dict[str, str], ...] = ()
     unschedulable: bool = False

@@ -207,10 +207,15 @@ class Kubelet:
                 group.create_task(self._refresh_volumes(), name="kubelet.volumes")
                 group.create_task(self._follow_clock(), name="kubelet.clock")
                 await self._services.synced.wait()
-                await wait_for_event(self.node.reported_ready, FIRST_READY_S)
+                if self.config.expects_network:
+                    await self.until_node_ready()
                 self._role.ready(f"kubelet {self.config.node_name} on port {self.server.port}")
         finally:
             await self.server.close()
+
+    async def until_node_ready(self) -> None:
+        """Wait a short time for the first report that the node is ready."""
+        await wait_for_event(self.node.reported_ready, FIRST_READY_S)
 
     # Pods
 

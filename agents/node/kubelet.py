@@ -72,6 +72,7 @@ def kubelet_config(
         heartbeat_s=config.heartbeat_s,
         images=config.images,
         network_up=pods.network_up,
+        expects_network=config.installs_network,
         until_reachable=until_reachable,
         annotations=with_network if config.era.network_annotates_nodes else annotations,
         on_host_ports=on_host_ports,

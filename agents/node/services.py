@@ -212,7 +212,7 @@ class Services:
             if config.system_pods and config.runs_kubernetes:
                 group.create_task(self._use_system_pods(pods), name="node.system-pods")
             group.create_task(uplink.run(), name="node.uplink")
-            group.create_task(run_network(self._daemon_env), name="node.network")
+            group.create_task(self._run_network(run_network), name="node.network")
             if not config.runs_kubernetes:
                 return
             group.create_task(self._run_kubeproxy(), name="kube-proxy")
@@ -226,6 +226,16 @@ class Services:
             group.create_task(self._speaker.run(), name="node.speaker")
             group.create_task(self._run_layer_2_speaker(), name="node.layer-2")
             await self._run_bgp_speaker(pods)
+
+    async def _run_network(self, run_network: RunNetwork) -> None:
+        if self.system_pods is not None:
+            await self.system_pods.has_network.wait()
+        await run_network(self._daemon_env)
+
+    @property
+    def awaits_network(self) -> bool:
+        """Whether the pod network has yet to start, because the user's pod for it has not run."""
+        return self.system_pods is not None and not self.system_pods.has_network.is_set()
 
     @cached_property
     def _speaker_state(self) -> SpeakerState:
@@ -292,7 +302,12 @@ class Services:
         )
         self.waiting_for.add(SYSTEM_PODS)
         self._has_rules.set()  # the kubelet starts kube-proxy
-        on_ready = self._daemon_env(SYSTEM_PODS).on_ready
+
+        def on_ready(info: str) -> None:
+            if self.awaits_network:
+                self.waiting_for.difference_update(pods.daemons)
+            self._daemon_env(SYSTEM_PODS).on_ready(info)
+
         return system.start(self.uplink.servers, on_ready, gathers=self._env.gathers)
 
     async def change_unit(

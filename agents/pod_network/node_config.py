@@ -162,6 +162,8 @@ class NodeConfig:
     find_machines: Callable[[], tuple[UnderlayEntry, ...]] | None = None
     # Whether the Node's status has ``kubelet_port`` instead of the standard port.
     reports_host_port: bool = False
+    # If False, nothing of the pod network exists until the user's pod for it runs.
+    installs_network: bool = True
 
     @property
     def machine(self) -> Machine:

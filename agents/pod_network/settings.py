@@ -59,6 +59,13 @@ class Traffic(NamedTuple):
     session: str = ""
 
 
+class UpstreamManifest(NamedTuple):
+    """The file with which users install a network, and the pod range that it assumes."""
+
+    url: str
+    pod_cidr: str
+
+
 @dataclass(frozen=True)
 class Network:
     """A pod network and its settings: ``network: {type: NAME, podCIDR: …, …}`` in the cluster file.
@@ -117,6 +124,8 @@ class Network:
     # The service account in kube-system that the node daemons use in clusters with RBAC.
     # ``ControlPlaneNetwork.rules`` defines its permissions.
     account: ClassVar[str] = "pod-network"
+    # What users apply with ``installNetwork: false``; only built-in networks have one so far.
+    manifest: ClassVar[UpstreamManifest | None] = None
     # What editors show for the fields that ``read`` reads (``podwire schema``), by name.  The name
     # of a field in a nested mapping is dotted: ``bfd.interval``.
     field_descriptions: ClassVar[Mapping[str, str]] = MappingProxyType({})

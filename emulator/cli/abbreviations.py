@@ -20,6 +20,7 @@ _RELEASED: Final = {
         "--etcd-endpoints": "--e",
         "--fresh": "--f",
         "--key": "--k",
+        "--no-dns": "--no-",
         "--nodes": "--no",
         "--open": "--o",
         "--rbac": "--r",

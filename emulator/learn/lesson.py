@@ -25,7 +25,7 @@ PodName = tuple[str, str]  # with the namespace first
 # The fields of the cluster file that a lesson may set: none of them reaches the host.
 CLUSTER_FIELDS: Final = (
     *("nodes", "clients", "network", "era", "rbac", "systemPods", "kubeProxy", "ipFamily"),
-    *("racks", "spines", "zones", "routers", "links"),
+    *("racks", "spines", "zones", "routers", "links", "installNetwork"),
 )
 # Of each kind: nodes, clients and routers.
 MAX_MACHINES: Final = 10

@@ -41,8 +41,9 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     ``era`` the period of the emulated node software
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
     ``rbac=True`` enforces roles and bindings.  ``system_pods=True`` runs kube-proxy and the
-    network's daemons as DaemonSets.  ``ip_family`` is ``"ipv4"``, the default, ``"dual"`` or
-    ``"ipv6"``.
+    network's daemons as DaemonSets.  ``install_network=False`` implies that, and leaves the nodes
+    NotReady until the test applies the manifest of flannel or Calico.  ``ip_family`` is ``"ipv4"``,
+    the default, ``"dual"`` or ``"ipv6"``.
 
     ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
     a mapping such as ``{"count": 2, "delay": "10ms"}``.  ``timings`` and ``images`` are mappings
@@ -101,13 +102,14 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
         topology: str | Mapping[str, Any] | None = None,
         topology_file: str | os.PathLike[str] | None = None,
         system_pods: bool = False,
+        install_network: bool = True,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
         kubernetes: str | os.PathLike[str] | None = None,
         control_traffic: Literal["auto", "emulated", "host"] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
-        check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
+        check_switches(dns=dns, rbac=rbac, system_pods=system_pods, install_network=install_network)
         options = ClusterOptions(
             nodes=nodes,
             network=None if network is None else networks.from_argument(network),
@@ -121,6 +123,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
             racks=racks,
             topology=with_file(topology, topology_file),
             system_pods=bool(system_pods),
+            install_network=bool(install_network),
             timings=timings,
             images=images,
             control_traffic=check_control_traffic(control_traffic),

@@ -51,6 +51,7 @@ class SyncMethods:
         topology: str | Mapping[str, Any] | None = None,
         topology_file: str | os.PathLike[str] | None = None,
         system_pods: bool = False,
+        install_network: bool = True,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
         kubernetes: str | os.PathLike[str] | None = None,

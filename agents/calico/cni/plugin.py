@@ -95,7 +95,8 @@ class CalicoCni:
     ignored.  ``annotate`` writes annotations on a pod once it is connected.  ``programmed`` reports
     whether felix has programmed the kernel: before that, network policies would not apply to new
     pods.  ``families`` are the cluster's IP versions.  ``read_input`` returns the configuration
-    that the runtime passes, and the path of its file; None selects the default.
+    that the runtime passes, and the path of its file; None selects the default.  Unless it
+    ``installs``, that file is missing until ``install``.
     """
 
     plugin_type = "calico"
@@ -119,6 +120,7 @@ class CalicoCni:
         derived_mtu: Callable[[], int] = lambda: DEFAULT_MTU,
         families: tuple[int, ...] = (4,),
         read_input: Callable[[], tuple[Mapping[str, Any], str] | None] = lambda: None,
+        installs: bool = True,
     ) -> None:
         self._read_input = read_input
         self._default_input = default_input(node, mtu, families)
@@ -138,7 +140,8 @@ class CalicoCni:
         self._lock = asyncio.Lock()
         # Of the last ADD that failed, until an equal one succeeds.
         self.failed_request: FailedRequest | None = None
-        KeptFile(root_dir / CONF_FILE, log).write_default(default_conf(node, mtu, families))
+        if installs:
+            KeptFile(root_dir / CONF_FILE, log).write_default(default_conf(node, mtu, families))
 
     def install(self, mtu: int) -> None:
         """Overwrite the network configuration, as install-cni does in each new calico-node pod."""

@@ -139,6 +139,7 @@ class CalicoNode(NodeNetwork):
             derived_mtu=self._derived_mtu,
             families=network.ip_families,
             read_input=current_input,
+            installs=config.installs_network,
         )
         self._birds = {each: NodeBird(network, machine, each) for each in sorted({4, *families})}
         if 4 not in families:

@@ -62,16 +62,21 @@ _LABELS: Final = {"k8s-app": "kube-dns"}
 
 
 def plan_dns(
-    account: Object | None, nodes: Sequence[Object], address: str, waited_s: float
+    account: Object | None,
+    nodes: Sequence[Object],
+    address: str,
+    waited_s: float,
+    *,
+    expects_network: bool = True,
 ) -> Plan:
     """Create the objects when the nodes are Ready, so that starting DNS delays no node.
 
     ``account`` is the ServiceAccount if there is one: DNS was installed before, unless it says that
-    the control plane stopped midway.
+    the control plane stopped midway.  Unless it ``expects_network``, the nodes only have to exist.
     """
     if account is not None and UNFINISHED not in (account["metadata"].get("annotations") or {}):
         return Plan()
-    ready = [is_true(node, "Ready") for node in nodes]
+    ready = [is_true(node, "Ready") or not expects_network for node in nodes]
     if not any(ready):
         return Plan()
     if not all(ready) and waited_s < NODES_WAIT_S:

@@ -37,8 +37,14 @@ class ClusterDnsLoop:
         if self._began is None:
             self._began = now
         account = self._accounts.lister.get(NAMESPACE, ACCOUNT)
-        address = self._context.config.cluster_dns
-        plan = plan_dns(account, self._nodes.lister.list(), address, now - self._began)
+        config = self._context.config
+        plan = plan_dns(
+            account,
+            self._nodes.lister.list(),
+            config.cluster_dns,
+            now - self._began,
+            expects_network=config.expects_network,
+        )
         again_s = await self._context.carry_out(plan)
         self._is_installed = bool(plan.actions)
         return again_s

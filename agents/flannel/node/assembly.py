@@ -73,7 +73,11 @@ class FlannelNode(NodeNetwork):
         self._machine = machine
         root = machine.config.root
         self._cni = NodeCni(
-            machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng
+            machine.kernel,
+            root,
+            behavior=machine.config.era.cni,
+            rng=machine.env.rng,
+            installs=False,
         )
         self.plugin = self._pods = SandboxNetwork(self._cni)
         network = machine.config.pod_network
@@ -92,11 +96,8 @@ class FlannelNode(NodeNetwork):
             fields = zip(_FIELDS, self._options, strict=True)
             names = ", ".join(f"network.{name}" for name, value in fields if value)
             raise UsageError(f"{names}: {machine.config.name}: {error}") from None
-        if machine.config.era.flannel.has_options_file:
-            ip = machine.config.ip if self._choice is None else self._choice.ip
-            KeptFile(root / OPTIONS_FILE, machine.env.log, 0o644).write(
-                _options(machine.config, ip)
-            )
+        if machine.config.installs_network:
+            self._install_files()
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
@@ -113,6 +114,15 @@ class FlannelNode(NodeNetwork):
         self._knowledge: Callable[[], list[Knowledge]] | None = None
         # The running flanneld has written the subnet file and its rules.
         self._is_ready = False
+
+    def _install_files(self) -> None:
+        """Write the CNI configuration unless the node has one, and the options of the unit."""
+        config, log = self._machine.config, self._machine.env.log
+        path, text = default_conf(legacy=config.era.cni.has_legacy_config)
+        KeptFile(config.root / path, log).write_default(text)
+        if config.era.flannel.has_options_file:
+            ip = config.ip if self._choice is None else self._choice.ip
+            KeptFile(config.root / OPTIONS_FILE, log, 0o644).write(_options(config, ip))
 
     def _choose(
         self, options: IfaceOptions, backend: str, log: Callable[[str], None] = lambda line: None
@@ -352,6 +362,8 @@ class FlannelNode(NodeNetwork):
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run flanneld, and restart it when it exits."""
         config = self._machine.config
+        if not config.installs_network:
+            self._install_files()
         flannel = FlannelConfig(
             etcd_endpoints=config.etcd_endpoints,
             etcd_access=config.etcd_access,

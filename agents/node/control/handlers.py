@@ -176,7 +176,7 @@ class Handlers:
 
     async def _until_connected(self, call: Call) -> None:
         pods = self._services.pods
-        if pods is not None and pods.connected is not None:
+        if pods is not None and pods.connected is not None and not self._services.awaits_network:
             await pods.connected.wait()
         if self._services.system_pods is not None:
             await self._services.system_pods.until_ready()

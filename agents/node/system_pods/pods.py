@@ -87,6 +87,10 @@ class SystemPods:
         self.ignored: dict[str, Sequence[str]] = {}
         self._kubelet: Kubelet
         self._has_kubelet = asyncio.Event()
+        # Set when the pod network may run: one that the user installs waits for its container.
+        self.has_network = asyncio.Event()
+        if config.installs_network:
+            self.has_network.set()
         programs.on_healed = self._restart_now
 
     def watch(self, kubelet: Kubelet) -> None:
@@ -103,6 +107,8 @@ class SystemPods:
             await until_started(pod, self._kubelet, self._config, servers, gathers=gathers)
             for name in (unit for each in pod.containers for unit in each.units):
                 self._programs.report(name)
+        if not self._config.installs_network and self.has_network.is_set():
+            await self._kubelet.until_node_ready()
         on_ready("")
 
     async def until_ready(self) -> None:
@@ -192,7 +198,9 @@ class SystemPods:
             if system.name != KUBE_PROXY:
                 self._network.configure_container(settings.argv, settings.env)
                 self._programs.unused = self._network.unused_units
-                return self._network.configure_pod(settings.data)
+                unapplied = self._network.configure_pod(settings.data)
+                self.has_network.set()
+                return unapplied
             self.proxies, ignored = self._read_proxies(settings)
         except PodwireError as error:
             self._starts[system.name] = start._replace(error=str(error))

@@ -12,6 +12,7 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import annotations_of, labels_of
 from podwire.emulator.kube.client.resource import DAEMONSETS, NAMESPACES, NODES
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
@@ -35,6 +36,9 @@ async def until_started(
 
     If the node ``gathers``, the pod only has to run: its peers start later.
     """
+    is_users = not config.installs_network and pod.name != KUBE_PROXY
+    if is_users and not await _is_created(pod, config, servers):
+        return
     worker = await _arrival(pod, kubelet, SOON_S)
     if worker is None and await _is_expected(pod, config, servers):
         worker = await _arrival(pod, kubelet, ARRIVAL_S)
@@ -79,12 +83,23 @@ def _is_settled(worker: PodWorker, former: set[str], *, gathers: bool) -> bool:
     return gathers or all(each.container_id in ready for each in records)
 
 
+async def _is_created(pod: SystemPod, config: NodeConfig, servers: ServerNetwork) -> bool:
+    """False if the user has not created a DaemonSet of this name."""
+    async with RestClient(config.kubeconfig_of("kubeadm"), network=servers) as client:
+        try:
+            found = await client.list(DAEMONSETS, field_selector=f"metadata.name={pod.name}")
+        except (ApiError, ApiUnreachableError):
+            return True
+    return bool(found.items)
+
+
 async def _is_expected(pod: SystemPod, config: NodeConfig, servers: ServerNetwork) -> bool:
     """False if the DaemonSet was deleted, or its nodeSelector excludes this node."""
     async with RestClient(config.kubeconfig_of("kubeadm"), network=servers) as client:
         try:
             namespace = await client.get(NAMESPACES, "", SYSTEM_NAMESPACE)
-            if INSTALLED + pod.name not in annotations_of(namespace):
+            is_supplied = config.installs_network or pod.name == KUBE_PROXY
+            if is_supplied and INSTALLED + pod.name not in annotations_of(namespace):
                 return True
             labels = labels_of(await client.get(NODES, "", config.kubernetes_name))
         except (ApiError, ApiUnreachableError):

@@ -132,6 +132,14 @@ def controlplane_config(
     from podwire.emulator.cluster.components.first_objects import first_objects
 
     network, system_pods = plan.spec.network.control_plane(), _system_pods(plan)
+    definitions, default_definitions = network.definitions, network.default_definitions
+    supplied, awaited = system_pods, None
+    if not plan.spec.installs_network:
+        supplied, awaited = system_pods[:-1], system_pods[-1]
+        definitions = ()
+        default_definitions = tuple(
+            x for x in default_definitions if x["spec"]["group"] not in network.storage_roots
+        )
     front = credentials.front_proxy
     has_routers = any(not machine.has_kubelet for machine in plan.spec.machines)
     accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
@@ -153,8 +161,8 @@ def controlplane_config(
         front_proxy=FrontProxy(str(front.cert), str(front.key), str(credentials.front_proxy_ca)),
         tokens=_users_by_token(plan, credentials),
         node_port_range=plan.spec.node_ports,
-        definitions=network.definitions,
-        default_definitions=(*network.default_definitions, *(GATEWAY_API if has_gateway else ())),
+        definitions=definitions,
+        default_definitions=(*default_definitions, *(GATEWAY_API if has_gateway else ())),
         first_objects=first_objects(
             credentials.ca.read_text(), plan.spec.era.controllers, plan.spec.addons
         ),
@@ -193,11 +201,12 @@ def controlplane_config(
         str(credentials.ca),
         str(credentials.ca.with_suffix(".key")),
         plan.spec.addons,
-        system_pods,
+        supplied,
         kubeconfig(plan, credentials, ADMIN),
         holder=holder_of(plan),
         balancer_mode=plan.spec.balancer_mode,
         topology=lambda: plan.topology,
+        awaited_pod=awaited,
     )
 
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node_base.core.system_pod import SystemPod
-    from podwire.agents.pod_network import ControlPlaneNetwork
+    from podwire.agents.pod_network import ControlPlaneNetwork, DaemonEnv
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.cluster.components.control_plane_lock import Holder
     from podwire.emulator.host.role import RoleEnv
@@ -63,6 +63,8 @@ class ControlPlaneConfig:
     balancer_mode: str = "l2"
     topology: Callable[[], Topology | None] = lambda: None
     controller_names: tuple[str, ...] = CONTROLLERS
+    # With ``installNetwork: false``, the DaemonSet that the user creates.
+    awaited_pod: SystemPod | None = None
 
 
 async def run_controlplane(
@@ -117,6 +119,7 @@ def controllers_config(
     return ControllersConfig(
         config.controllers,
         cluster_dns=config.cluster_dns,
+        expects_network=config.awaited_pod is None,
         behavior=config.controller_behavior,
         balancer_pool=config.balancer_pool,
         balancer_mode=config.balancer_mode,
@@ -133,6 +136,23 @@ def controllers_config(
         connect=connect,
         controllers=config.controller_names,
         not_emulated=config.apiserver.not_emulated,
+    )
+
+
+async def run_network(
+    config: ControlPlaneConfig, plane: ControlPlane, daemon_env: DaemonEnv
+) -> None:
+    """Run the pod network's part of the control plane, once the network is installed."""
+    if config.awaited_pod is None:
+        await config.network.run(plane, daemon_env)
+        return
+    from podwire.emulator.cluster.components.system_pods import until_created
+
+    for name in config.network.controllers:
+        daemon_env(name).ready(f"{name} is waiting for the installation of the network")
+    await until_created(config.awaited_pod, plane)
+    await config.network.run(
+        plane, lambda name: dataclasses.replace(daemon_env(name), on_ready=lambda info: None)
     )
 
 
@@ -155,7 +175,7 @@ async def _run(
         env, config.controllers, api.etcd_endpoints, api.etcd_access, serving=serving
     )
     async with asyncio.TaskGroup() as group:
-        group.create_task(config.network.run(plane, daemon_env), name="controlplane.network")
+        group.create_task(run_network(config, plane, daemon_env), name="controlplane.network")
         group.create_task(run_apiserver(api, api_env, listener, inside, local), name="apiserver")
         await serving.wait()
         if config.system_pods:

@@ -273,6 +273,7 @@ def node_config(
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,
         system_pods=plan.spec.system_pods,
+        installs_network=plan.spec.installs_network,
         balancer_mode=plan.spec.balancer_mode,
         balancer_pool=plan.spec.balancer_pool,
         balancer_pool6=plan.spec.balancer_pool6,

@@ -7,24 +7,27 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.journal.core.actors import CONTROL_PLANE_AGENT
 from podwire.agents.node_base.core.system_pod import INSTALLED, SYSTEM_NAMESPACE
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     DAEMONSETS,
     NAMESPACES,
     SERVICEACCOUNTS,
 )
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.node_base.core.system_pod import SystemPod
+    from podwire.agents.pod_network import ControlPlane
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-    from podwire.emulator.kube.client.rest import RestClient
 
 RETRY_S: Final = 1.0
 _RESOURCES: Final = {x.kind: x for x in (NAMESPACES, SERVICEACCOUNTS, CONFIGMAPS, DAEMONSETS)}
@@ -42,6 +45,20 @@ async def install(pods: Sequence[SystemPod], client: RestClient, env: RoleEnv) -
                 await asyncio.sleep(RETRY_S)
             else:
                 return
+
+
+async def until_created(pod: SystemPod, plane: ControlPlane) -> None:
+    """Wait until the user has created a DaemonSet of this name."""
+    await plane.serving.wait()
+    exists = asyncio.Event()
+    client = RestClient(plane.kubeconfig, user_agent=CONTROL_PLANE_AGENT)
+    async with client, asyncio.TaskGroup() as group:
+        selector = f"metadata.name={pod.name}"
+        informer = Informer(client, DAEMONSETS, field_selector=selector, log=plane.env.log)
+        informer.add_handler(lambda event, old, new: exists.set())
+        watching = group.create_task(informer.run(), name="system-pods.awaited")
+        await exists.wait()
+        watching.cancel()
 
 
 async def _install(pod: SystemPod, client: RestClient) -> None:

@@ -168,6 +168,8 @@ class ClusterSpec:
     kubernetes: str = ""
     # The links between nodes, also those of removed ones; None if every pair has one.
     graph: Graph | None = field(default=None, metadata=_fixed("topology"))
+    # If False, the user applies the pod network's manifest.
+    installs_network: bool = field(default=True, metadata=_fixed("installNetwork"))
 
     @property
     def ip_family(self) -> str:
@@ -295,6 +297,9 @@ def _addressed_spec(
     size = SPANNING_NODES if spans_machines else asked
     network_value = top.get("network", {})
     families, service_cidr, service_cidr6 = read_families(top, options.ip_family)
+    options = options._replace(
+        install_network=top.boolean("installNetwork", default=True) and options.install_network
+    )
     network = _network(network_value, options, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     is_shared, first_client = node_net.boolean("shared", False), node_net.ip("firstClient", 0)
@@ -331,6 +336,7 @@ def _addressed_spec(
         control_plane_port=port if "port" in control_plane else 0,
         shares_node_network=is_shared,
         first_client=first_client,
+        installs_network=options.install_network,
     )
 
 
@@ -343,7 +349,7 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         node_names=top.choice("nodeNames", "hostname", NODE_NAMES),
         timings=read_timings(top.overridden("timings", options.timings)),
         rbac=top.boolean("rbac", default=False) or options.rbac,
-        system_pods=top.boolean("systemPods", default=False) or options.system_pods,
+        system_pods=_has_system_pods(spec, top, options),
         kubernetes=read_kubernetes(top, options.kubernetes),
     )
     images = read_image_settings(top.overridden("images", options.images))
@@ -359,6 +365,16 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         proxy_mode=read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era),
         kubelet=read_kubelet(Fields(top.get("kubelet", {}), "kubelet")),
     )
+
+
+def _has_system_pods(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> bool:
+    is_asked = top.boolean("systemPods", default=False) or options.system_pods
+    if not (is_asked or spec.installs_network) and "systemPods" in top:
+        raise UsageError(
+            "systemPods: cannot be false with installNetwork: false (--no-install-network), "
+            "because the network then runs in the pods of its manifest; remove either"
+        )
+    return is_asked or not spec.installs_network
 
 
 def _docker_bridge(top: Fields) -> Address | None:
@@ -486,13 +502,18 @@ def _network(
                 f"ipFamily: the pod network {kind.name} does not support IPv{version}; use "
                 f"ipv{kind.families[0]}, or another network"
             )
+    if not (options.install_network or kind.manifest):
+        raise UsageError(
+            f"installNetwork: the pod network {kind.name} cannot be installed from a manifest; "
+            "use flannel or calico, or remove installNetwork: false (--no-install-network)"
+        )
     given = read_ranges(fields, "podCIDR", kind.default_pod_cidr, families)
     if options.pod_cidr is not None:
         given |= parse_pair(options.pod_cidr, "--pod-cidr", families, parse_range)
     if 4 in given:
         network = kind.read(fields, given[4])
     else:
-        network = with_default_pod_cidr(kind, fields, nodes)
+        network = with_default_pod_cidr(kind, fields, nodes, is_installed=options.install_network)
     fields.refuse_unknown()
     if 6 in families:
         network = network.with_ipv6(given.get(6) or default_pod_cidr6(nodes), families)

@@ -47,7 +47,8 @@ def check_conflicts(spec: ClusterSpec) -> None:
         if prefix.overlaps(other) and not is_shared:
             raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")
     if spec.shares_node_network and spec.system_pods:
-        raise UsageError("nodeNetwork.shared: cannot be combined with systemPods; remove either")
+        field = "systemPods" if spec.installs_network else "installNetwork: false"
+        raise UsageError(f"nodeNetwork.shared: cannot be combined with {field}; remove either")
     for prefix in spec.service_cidrs:
         longest, shortest = prefix.width - MIN_SERVICE_BITS, prefix.width - MAX_SERVICE_BITS
         if prefix.length > longest:

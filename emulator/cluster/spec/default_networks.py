@@ -43,16 +43,20 @@ def default_pod_cidr6(nodes: object) -> Prefix:
     return Prefix.parse_any(LARGE_POD_CIDR6 if is_large else POD_CIDR6)
 
 
-def with_default_pod_cidr(kind: type[Network], fields: Fields, nodes: object) -> Network:
+def with_default_pod_cidr(
+    kind: type[Network], fields: Fields, nodes: object, *, is_installed: bool = True
+) -> Network:
     """Read a network with the first range that has room for ``nodes`` of a cluster file.
 
-    If there is none it is the default, which validation of the whole file rejects.
+    If there is none it is the default, which validation of the whole file rejects.  Unless the
+    network ``is_installed``, the default is the range that its manifest assumes.
     """
-    usual = kind.read(fields, Prefix.parse(kind.default_pod_cidr))
+    first = kind.default_pod_cidr if is_installed or not kind.manifest else kind.manifest.pod_cidr
+    usual = kind.read(fields, Prefix.parse(first))
     count = len(nodes) if isinstance(nodes, list) else nodes
     if not isinstance(count, int) or count <= USUAL_NODES:
         return usual
-    for text in (kind.default_pod_cidr, *LARGE_POD_CIDRS):
+    for text in (first, *LARGE_POD_CIDRS):
         try:
             network = kind.read(fields, Prefix.parse(text))
             network.check_capacity(count)

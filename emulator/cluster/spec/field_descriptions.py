@@ -136,6 +136,10 @@ DESCRIPTIONS: Final = {
     "systemPods": (
         "Run kube-proxy and the network's daemons as DaemonSets, with logs and ConfigMaps."
     ),
+    "installNetwork": (
+        "With `false`, the nodes are NotReady until you apply the manifest of flannel or Calico. "
+        "It implies `systemPods`."
+    ),
     "rbac": "Authorize API requests with Roles and RoleBindings.",
     "dns": "Run cluster DNS.",
     "externalDNS": (

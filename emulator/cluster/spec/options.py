@@ -65,6 +65,7 @@ class ClusterOptions(NamedTuple):
     # The directory of a real control plane; "" selects the built-in one.
     kubernetes: str | None = None
     topology: str | Mapping[str, Any] | None = None
+    install_network: bool = True
 
 
 DEFAULTS: Final = ClusterOptions()._asdict()
@@ -265,6 +266,12 @@ FLAGS: Final = {
     "system_pods": Flag(
         "--system-pods",
         "run kube-proxy and the network's daemons as DaemonSets, with logs and ConfigMaps",
+    ),
+    "install_network": Flag(
+        "--no-install-network",
+        "leave the nodes NotReady until you apply the manifest of flannel or Calico, as after "
+        "'kubeadm init'; implies --system-pods",
+        switch_value=False,
     ),
     "images": _mapping_flag(
         "images",

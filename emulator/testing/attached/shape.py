@@ -49,6 +49,7 @@ def mismatches(
     spec = None if started_with is None else read_spec(started_with)
     if spec is not None:
         actual |= {"rbac": spec.rbac, "system_pods": spec.system_pods}
+        actual["install_network"] = spec.installs_network
     if started_with is not None and isinstance(started_with.network, networks.NetworkFile):
         actual["network"] = started_with.network
     if wanted.get("network") is not None:

@@ -23,6 +23,7 @@ _OPTION_FIELDS: Final[dict[str, FieldPath]] = {
     "clients": ("clients",),
     "zones": ("zones",),
     "system_pods": ("systemPods",),
+    "install_network": ("installNetwork",),
     "timings": ("timings",),
     "images": ("images",),
     "racks": ("racks",),

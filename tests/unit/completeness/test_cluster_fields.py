@@ -77,6 +77,8 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
     # They exclude topology.shape: see tests/sim/cluster/test_graphs.py.
     covered |= {"topology.file", "topology.text"}
+    # Checks need running pods: see tests/sim/cluster/test_install_network.py.
+    covered.add("installNetwork")
     # Their effects take minutes to measure: see tests/sim/networks/test_gossip_settings.py.
     covered |= {f"network.{path}" for path in protocol_fields.DESCRIPTIONS}
     for group, file in files.items():
@@ -96,6 +98,7 @@ def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
         SHARED_FILE,
         GRAPH_FILE,
         {"racks": 1},
+        {"installNetwork": False},
         *REJECTED_FILES.values(),
     )
     default, *specs = (

@@ -37,6 +37,7 @@ SAMPLES: dict[str, Any] = {
     "dns": False,
     "rbac": True,
     "system_pods": True,
+    "install_network": False,
     "images": {"unknown": "stand-in"},
     "timings": {"evictAfter": "1s"},
     "control_traffic": "emulated",

@@ -38,6 +38,7 @@ from podwire.emulator.cluster.components.control_plane_process import (
 from podwire.emulator.cluster.components.controlplane import (
     Readiness,
     controllers_config,
+    run_network,
     with_etcd_access,
 )
 from podwire.emulator.cluster.components.system_pods import install
@@ -124,7 +125,7 @@ class _Start:
 
     async def run(self, listeners: Listeners) -> None:
         extensions = self._start_servers(listeners)
-        network = self._config.network.run(self._plane, self._readiness.env_of)
+        network = run_network(self._config, self._plane, self._readiness.env_of)
         self._group.create_task(network, name="controlplane.network")
         for name in self._config.controller_names:
             await asyncio.sleep(0)  # the servers run between the imports
