@@ -52,6 +52,7 @@ class Misconfiguration(NamedTuple):
     ``command`` is the argument list of a command that follows the remedy; Podwire quotes it, and
     adds ``--name`` to a ``podwire`` command.  ``restart`` is a second one that applies the first.
     A remedy that edits several objects has ``further_commands`` between these two.
+    With ``unless_routed_to``, an address, ``peers`` are the nodes that have no route to it.
     """
 
     kind: str
@@ -63,6 +64,7 @@ class Misconfiguration(NamedTuple):
     command: Sequence[str] = ()
     restart: Sequence[str] = ()
     further_commands: Sequence[Sequence[str]] = ()
+    unless_routed_to: str = ""
 
 
 async def _unsupervised(

@@ -23,6 +23,8 @@ class Behavior(NamedTuple):
     linux_sockets: bool = True
     # Faults have the effects that the manual describes, and the same ones with both clocks.
     exact_faults: bool = True
+    # flanneld and calico-node also detect their interface on a node with one link, and repeatedly.
+    detects_interfaces: bool = True
 
 
 CURRENT: Final = Behavior()
@@ -32,6 +34,7 @@ FIRST_FORMATS: Final = {
     "portable_order": 6,  # off before 0.6.0
     "linux_sockets": 7,  # off before 0.6.0
     "exact_faults": 8,  # off before 0.7.0
+    "detects_interfaces": 8,  # off before 0.7.0
 }
 
 

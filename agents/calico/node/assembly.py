@@ -29,11 +29,11 @@ from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.node.bird import TIMERS, NodeBird, bfd_options
 from podwire.agents.calico.node.command import calicoctl_command
-from podwire.agents.calico.node.registration import Registration, address6_of
+from podwire.agents.calico.node.registration import Registration, first_addresses
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.annotations import reported_annotations
-from podwire.agents.calico.resources.kinds import resource_key, resource_prefix
+from podwire.agents.calico.resources.kinds import resource_key, resource_prefix, spec_of
 from podwire.agents.calico.settings import bird_ctl
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
@@ -47,12 +47,12 @@ from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
-from podwire.emulator.net.topology import Address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.calico.cni.core.conf import PodLike
+    from podwire.agents.calico.core.autodetection import Detection
     from podwire.agents.calico.felix.core.apply import Dataplane
     from podwire.agents.calico.ipam.core.pools import Pool as IpamPool
     from podwire.agents.calico.node.environment import Environment
@@ -109,17 +109,20 @@ class CalicoNode(NodeNetwork):
         )
         # The variables of calico-node's last container; None without system pods.
         self._environment: Environment | None = None
-        # The address of Calico's Node, its interface, and the log line that explains the choice.
-        self._address = Address(config.ip, config.network.length)
-        self._nic, self._detection = machine.nic, ""
+        self._addresses = first_addresses(machine)
+        # None while there has been no choice: at boot, a node with one link has one address.
+        self._detection: Detection | None = None
+        self._container_env: Mapping[str, str] = {}
         self._registration = Registration(
-            network, machine, self._resources, self._ipam, lambda: self._address
+            network,
+            machine,
+            self._resources,
+            self._ipam,
+            lambda each: self._addresses[each].address,
         )
         self._has_had_container = False
-        try:
-            self._detect_address(network.autodetection)
-        except UsageError as error:
-            raise UsageError(f"network.ipAutodetectionMethod: {config.name}: {error}") from None
+        if network.autodetection or config.topology.is_routed:
+            self._detect_at_boot(network.autodetection)
         self._missing_passwords: dict[int, list[str]] = {}
         # Of the last felix that has programmed the kernel, by IP version.
         self._dataplanes: dict[int, Dataplane] = {}
@@ -179,27 +182,53 @@ class CalicoNode(NodeNetwork):
         """The smallest MTU of felix's tunnels and of the node's interface."""
         planes = (each.programmed for each in self._dataplanes.values() if each.programmed)
         tunnels = (tunnel.mtu for each in planes for tunnel in each.network.tunnels)
-        return min((self._machine.kernel.root.device(self._nic).mtu, *tunnels))
+        root = self._machine.kernel.root
+        # The user may have deleted the detected device.
+        nic = root.devices.get(self._nic(self._families[0])) or root.device(self._machine.nic)
+        return min((nic.mtu, *tunnels))
 
-    def _detect_address(self, method: str) -> None:
-        """Select the node's address; raises UsageError."""
-        if method or self._detection or self._config.topology.is_routed:
-            self._address, self._nic, self._detection = self._detect(method)
+    def _nic(self, version: int) -> str:
+        """The device under the tunnels of an IP version."""
+        device = self._addresses[version].device
+        return self._machine.nic if device == "lo" else device
 
-    def _detect(self, method: str) -> tuple[Address, str, str]:
-        """Return the address that a method selects, its interface and the log line."""
-        from podwire.agents.calico.core.autodetection import detect, parse_method
+    def _detect_at_boot(self, method: str) -> None:
+        """Apply the method of the cluster file, which must select an address."""
+        from podwire.agents.calico.core.autodetection import METHOD_VARIABLES, parse_method
+        from podwire.agents.calico.node.detection import detection_of, select
 
-        config, ns = self._config, self._machine.kernel.root
+        try:
+            self._addresses[4] = select(parse_method(method), 4, self._machine)
+        except UsageError as error:
+            field = f"network.ipAutodetectionMethod: {self._config.name}"
+            raise UsageError(f"{field}: {error}") from None
+        self._detection = detection_of({METHOD_VARIABLES[4]: method}, self._machine)
 
-        def source_for(ip: int) -> int | None:
-            route = ns.route_output(ip)
-            return ns.preferred_source(route, ip) if route is not None and route.dev else None
+    def _detect(self, detection: Detection) -> bool:
+        """Select the node's addresses, and return whether one has changed."""
+        from podwire.agents.calico.node.detection import detect_again
 
-        internal_ip = config.machine.loopback or config.ip
-        found, line = detect(parse_method(method), ns.addrs(), internal_ip, source_for)
-        nic = self._machine.nic if found.dev == "lo" else found.dev
-        return Address(found.ip, found.length), nic, line
+        before = self._addresses
+        self._addresses = detect_again(detection, self._machine, before)
+        for version, bird in self._birds.items():
+            ip = self._addresses[version].address.ip
+            bird.has_added_address = ip not in self._config.machine.addresses
+        return any(each.address != before[key].address for key, each in self._addresses.items())
+
+    async def _monitor(self, detection: Detection, env: RoleEnv) -> None:
+        """Repeat the detection, as calico-node's service monitor-addresses does."""
+        while True:
+            await asyncio.sleep(detection.interval_s)
+            await env.gate.before_sync()
+            if self._detect(detection):
+                self._registration.repeat()
+                # As upstream, felix restarts when its node's address changes.
+                self._machine.units[FELIX].restart()
+            elif (node := self._mirror.items.get(self._node_key)) and isinstance(node.value, dict):
+                bgp = spec_of(node.value).get("bgp") or {}
+                for version in detection.methods.keys() & self._families:
+                    if bgp.get(f"ipv{version}Address") != str(self._addresses[version].address):
+                        self._registration.repeat()
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run calico-node until cancelled."""
@@ -260,16 +289,22 @@ class CalicoNode(NodeNetwork):
             # Without system pods, restarting felix is the closest to restarting the container.
             if self._is_unregistered():
                 self._registration.repeat()
-            if self._detection:
-                own.log.info("%s", self._detection)
+            for version in self._families:
+                if line := self._addresses[version].log_line:
+                    own.log.info("%s", line)
             overrides = dict(self._environment.felix) if self._environment else {}
-            current = dataclasses.replace(felix, nic=self._nic, overrides=overrides)
+            current = dataclasses.replace(felix, overrides=overrides)
 
             async def run_one(version: int, env: RoleEnv) -> None:
-                config = dataclasses.replace(current, version=version)
+                config = dataclasses.replace(current, version=version, nic=self._nic(version))
                 await run_felix(config, env, machine.kernel, self._datastore, self._mirror)
 
-            await run_each(self._families, own, run_one)
+            if self._detection is None or not self._detection.interval_s:
+                await run_each(self._families, own, run_one)
+                return
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._monitor(self._detection, own), name="calico.addresses")
+                await run_each(self._families, own, run_one)
 
         await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
 
@@ -278,7 +313,7 @@ class CalicoNode(NodeNetwork):
             confd = ConfdConfig(
                 self._config.kubernetes_name,
                 self._config.root,
-                router_id="" if version == 4 else format_ip(self._address.ip),
+                router_id="" if version == 4 else format_ip(self._addresses[4].address.ip),
                 timers=dataclasses.replace(TIMERS, hold_s=self._settings.hold_s),
                 bfd=bfd_options(self._settings),
                 on_missing_passwords=lambda why: self._missing_passwords.update({version: why}),
@@ -319,23 +354,13 @@ class CalicoNode(NodeNetwork):
         self._machine.pod_ranges_changed([each.cidr for each in self._stored_pools()])
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
-        """Register the node; like upstream, keep its address if the method finds none."""
-        from podwire.agents.calico.core.autodetection import parse_method
-        from podwire.agents.calico.node.system_pod import (
-            AUTODETECTION,
-            environment_of,
-            own_versions,
-        )
+        """Detect the node's addresses, and register it."""
+        from podwire.agents.calico.node.detection import detection_of
+        from podwire.agents.calico.node.system_pod import environment_of, own_versions
 
         environment = environment_of(argv, env, self._settings)
-        method, before = env.get(AUTODETECTION, ""), self._address
-        parse_method(method)
-        try:
-            self._detect_address(method)
-        except UsageError as error:
-            self._detection = (
-                f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
-            )
+        self._detection, self._container_env = detection_of(env, self._machine), env
+        has_changed = self._detect(self._detection)
         self._environment, self._registration.pools = environment, environment.pools
         self.unused_units = () if environment.runs_bird else (BIRD,)
         lacks_pool = self._registration.awaits_pools and any(
@@ -344,7 +369,7 @@ class CalicoNode(NodeNetwork):
         )
         versions = self._registration.own_versions = own_versions(argv, env)
         # The boot has run the startup for the first container.
-        if self._has_had_container or self._address != before or lacks_pool or versions:
+        if self._has_had_container or has_changed or lacks_pool or versions:
             self._registration.repeat()
         self._has_had_container = True
 
@@ -359,24 +384,25 @@ class CalicoNode(NodeNetwork):
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Apply ``veth_mtu`` to new pods; the tunnels get it through felix's variables."""
+        from podwire.agents.calico.node.detection import without_effect
+
         self._cni.install(self._veth_mtu(data) or self._default_mtu())
-        return self._environment.ignored if self._environment else ()
+        unused = without_effect(self._detection, self._addresses) if self._detection else ()
+        return [*(self._environment.ignored if self._environment else ()), *unused]
 
     def check_pod(
         self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
     ) -> Sequence[Misconfiguration]:
         """See ``NodeNetwork.check_pod``."""
-        from podwire.agents.calico.core.autodetection import parse_method
-        from podwire.agents.calico.node.misconfigurations import wrong_interface_of
-        from podwire.agents.calico.node.system_pod import AUTODETECTION, environment_of
+        from podwire.agents.calico.node.detection import detect_again, detection_of
+        from podwire.agents.calico.node.system_pod import environment_of
+        from podwire.agents.calico.node.wrong_interface import wrong_interface_of
 
         environment_of(argv, env, self._settings)
         self._veth_mtu(data)
-        method, address = env.get(AUTODETECTION, ""), self._address
-        parse_method(method)
-        with contextlib.suppress(UsageError):
-            address = self._detect(method)[0]
-        return [*wrong_interface_of(self._config, address.ip)]
+        found = detect_again(detection_of(env, self._machine), self._machine, self._addresses)
+        wrong = (wrong_interface_of(self._config, found[each], env) for each in self._families)
+        return [*filter(None, wrong)]
 
     def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[str]:
         """The variables that differ from the existing pools."""
@@ -434,13 +460,10 @@ class CalicoNode(NodeNetwork):
         from podwire.agents.calico.node.misconfigurations import misconfigurations
 
         missing = sorted({why for each in self._missing_passwords.values() for why in each})
-        detected = [
-            self._address if each == 4 else address6_of(self._config) for each in self._families
-        ]
+        detected = [self._addresses[each] for each in self._families]
+        container = self._container_env, self._environment
         return list(
-            misconfigurations(
-                self._config, self._settings, items, missing, detected, self._environment
-            )
+            misconfigurations(self._config, self._settings, items, missing, detected, *container)
         )
 
     def reasons(self, question: Question) -> Iterator[Reason]:

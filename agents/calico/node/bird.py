@@ -86,6 +86,8 @@ class NodeBird(WireSpeaker):
         self._settings = settings
         # All sessions with other machines then cross the emulated links.
         self._is_routed = machine.config.topology.is_routed
+        # The node's BGP address is one that a user has added, which the host's sockets lack.
+        self.has_added_address = False
         self._links = machine.links
         self._guard = machine.env.guard
         self._log = machine.env.log
@@ -356,7 +358,7 @@ class NodeBird(WireSpeaker):
 
     def _is_emulated(self, ip: int) -> bool:
         """True for nodes if the session's packets take the emulated network."""
-        if self._is_routed:
+        if self._is_routed or self.has_added_address:
             return ip >> 24 != _LOOPBACK
         links = self._links
         is_broken = links is not None and links.are_impaired(self._ipv4_of.get(ip, ip))

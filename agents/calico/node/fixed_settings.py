@@ -31,7 +31,6 @@ VARIABLES: Final[Table] = {
     **each_of("NODENAME CALICO_K8S_NODE_REF", _NODE_NAME),
     **each_of("DATASTORE_TYPE CALICO_DATASTORE_TYPE", _DATASTORE),
     **each_of("ETCD_* KUBECONFIG KUBERNETES_SERVICE_*", _DIRECT),
-    "IP": Fixed("calico-node detects its IPv4 address", "autodetect"),
     "AS": Fixed("the AS number is that of the Node or the BGPConfiguration"),
     "CALICO_ROUTER_ID": Fixed("BIRD's router ID is derived from the node's address"),
     "USE_POD_CIDR": Fixed("pods get their addresses from Calico's IPAM", "false"),
@@ -79,8 +78,9 @@ _CNI: Final[Table] = {
 def variables(families: tuple[int, ...]) -> Table:
     """Return the table of variables for a cluster with these IP versions."""
     if 6 in families:
-        return {**VARIABLES, "IP6": Fixed("calico-node detects its IPv6 address", "autodetect")}
-    return {**VARIABLES, "IP6": Fixed("the cluster has no IPv6", "none")}
+        return VARIABLES
+    no_ipv6 = Fixed("the cluster has no IPv6", "none")
+    return {**VARIABLES, "IP6": no_ipv6, "IP6_AUTODETECTION_METHOD": Fixed(no_ipv6.instead)}
 
 
 def ignored_cni_fields(text: str, families: tuple[int, ...]) -> Iterator[str]:

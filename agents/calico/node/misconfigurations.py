@@ -7,13 +7,13 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.node.environment import BACKEND
+from podwire.agents.calico.node.wrong_interface import wrong_interface_of, wrong_tunnel_source
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import peer_address
-from podwire.agents.node_base.core.attachment import nodes_off_link, wrong_interface
+from podwire.agents.node_base.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration
-from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.faults import FELIX
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.agents.calico.node.environment import Environment
+    from podwire.agents.calico.node.registration import NodeAddress
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.pod_network.node_config import NodeConfig
@@ -33,26 +34,31 @@ def misconfigurations(
     calico: CalicoNetworkSettings,
     items: Mapping[str, KVPair],
     missing_passwords: Sequence[str],
-    detected: Sequence[Address],
+    detected: Sequence[NodeAddress],
+    env: Mapping[str, str],
     environment: Environment | None = None,
 ) -> Iterator[Misconfiguration]:
     """Yield the problems of a node; ``items`` is its copy of the datastore.
 
-    ``detected`` has its address of each of the cluster's families.
+    ``detected`` has its address of each of the cluster's families, and ``env`` is the environment
+    of its calico-node container.
     """
     name = config.kubernetes_name
     bgp = _spec(items.get(resource_key("Node", name))).get("bgp") or {}
-    own = {format_ip(ip): ip for ip in (*config.machine.addresses, *(a.ip for a in detected))}
+    ips = (*config.machine.addresses, *(each.address.ip for each in detected))
+    own = {format_ip(ip): ip for ip in ips}
     # The node's BGP address of each IP version.
     addresses: dict[int, str] = {}
     for each in detected:
-        version, address = ip_version(each.ip), format_ip(each.ip)
+        version, address = ip_version(each.address.ip), format_ip(each.address.ip)
         stated = str(bgp.get(f"ipv{version}Address") or address).partition("/")[0]
         addresses[version] = stated if stated in own else address
         if stated not in own:
-            yield _wrong_address(name, stated, each)
-        elif version == 4:
-            yield from wrong_interface_of(config, own[stated])
+            yield _wrong_address(name, stated, each.address)
+            continue
+        in_use = each._replace(address=each.address._replace(ip=own[stated]))
+        if wrong := wrong_interface_of(config, in_use, env):
+            yield wrong
     settings = _spec(items.get(resource_key("BGPConfiguration", "default")))
     peers = _all(items, "BGPPeer")
     pools = {
@@ -89,6 +95,11 @@ def misconfigurations(
             is_local=False,
             needs_failed_session=True,
         )
+    is_tunneled = has_others and any(x.get("ipipMode") == "Always" for x in routed.values())
+    # Unless the user has corrected the address in the Node.
+    is_announced = addresses.get(4) == format_ip(detected[0].address.ip)
+    if is_tunneled and is_announced and (wrong := wrong_tunnel_source(config, detected[0], env)):
+        yield wrong
     only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
     for pool, spec in routed.items():
         version = version_of(str(spec.get("cidr")))
@@ -208,24 +219,6 @@ def _without_peer(
         f"{format_ip(machine.gateways[0])}, asNumber {machine.asn} and nodeSelector "
         f"\"rack == '{machine.rack}'\".",
     )
-
-
-def wrong_interface_of(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:
-    """Yield a finding if other nodes cannot reach the node at its detected address."""
-    if wrong := wrong_interface(config.topology, config.name, ip):
-        chosen, better, peers = wrong
-        remedy = f"Set network.ipAutodetectionMethod to interface={better} in the cluster file."
-        if config.system_pods:
-            method = f"IP_AUTODETECTION_METHOD=interface={better}"
-            command = Command("kubectl -n kube-system set env daemonset/calico-node", (method,))
-            remedy = f"Select the interface: {command}"
-        yield Misconfiguration(
-            "wrong-interface",
-            f"Calico on {config.name} chose the interface {chosen} ({format_ip(ip)}), which other "
-            f"nodes cannot reach; they reach the node at {better}.",
-            remedy,
-            peers,
-        )
 
 
 def patch_command(kind: str, name: str, **spec: object) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.cni.core.conf import NODENAME_FILE
 from podwire.agents.calico.ipam.core.model import IpamConfig
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.settings import CalicoNetworkSettings
     from podwire.agents.pod_network import Machine
-    from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.kube.client.rest import RestClient
 
 # Between requests for the Kubernetes Node.
@@ -47,10 +46,23 @@ POLL_S: Final = 0.5
 RETRY_S: Final = 0.2
 
 
-def address6_of(config: NodeConfig) -> Address:
-    """Return the node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
-    assert config.network6 is not None
-    return Address(config.ip6, config.network6.length)
+class NodeAddress(NamedTuple):
+    """An address of Calico's Node, its device, and the log line that explains the choice."""
+
+    address: Address
+    device: str
+    log_line: str = ""
+    # The source address of the node's IPv4 packets on its first link, if that is known.
+    source: int | None = None
+
+
+def first_addresses(machine: Machine) -> dict[int, NodeAddress]:
+    """Return the node's own addresses by IP version, which are all that a new kernel has."""
+    config = machine.config
+    found = {4: NodeAddress(Address(config.ip, config.network.length), machine.nic)}
+    if config.network6 is not None:
+        found[6] = NodeAddress(Address(config.ip6, config.network6.length), machine.nic)
+    return found
 
 
 class Registration:
@@ -62,9 +74,9 @@ class Registration:
         machine: Machine,
         resources: ResourceClient,
         ipam: Ipam,
-        address: Callable[[], Address],
+        address: Callable[[int], Address],
     ) -> None:
-        """``address`` returns the detected IPv4 address."""
+        """``address`` returns the detected address of an IP version."""
         self._settings = settings
         self._machine = machine
         self._config = machine.config
@@ -170,7 +182,7 @@ class Registration:
                 return
 
     async def _register(self, *, is_added: bool = False) -> None:
-        facts, rng = self._facts(self._address(), is_added=is_added), self._machine.env.rng
+        facts, rng = self._facts(self._address(4), is_added=is_added), self._machine.env.rng
         await start_node(facts, self._resources, self._ipam, rng)
         self._nodename.write(facts.name)
 
@@ -181,7 +193,7 @@ class Registration:
             str(address) if 4 in families else "",
             labels=node_labels(config.kubernetes_name, config.labels),
             pools=self.pools,
-            ipv6=str(address6_of(config)) if 6 in families else "",
+            ipv6=str(self._address(6)) if 6 in families else "",
             as_number=config.machine.asn if settings.as_per_rack else None,
             initial=self._initial_resources,
             # Autodetection can select an address that all nodes have, such as that of docker0.

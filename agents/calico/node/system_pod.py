@@ -6,6 +6,7 @@ import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
+from podwire.agents.calico.core import autodetection
 from podwire.agents.calico.node import fixed_settings
 from podwire.agents.calico.node.environment import (
     BACKEND,
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
 
 CONFIG_MAP: Final = "calico-config"
-AUTODETECTION: Final = "IP_AUTODETECTION_METHOD"
 CLUSTER_TYPE: Final = "CLUSTER_TYPE"
 COMMAND: Final = ("start_runit",)
 MTU_RANGE: Final = range(68, 65536)
@@ -58,7 +58,7 @@ def _variables(settings: CalicoNetworkSettings) -> dict[str, str]:
     """Return the variables that describe the cluster file's settings."""
     found = {CLUSTER_TYPE: "k8s,bgp"}
     if settings.autodetection:
-        found[AUTODETECTION] = settings.autodetection
+        found[autodetection.METHOD_VARIABLES[4]] = settings.autodetection
     if 6 in settings.ip_families:
         found |= {"IP6": "autodetect", "FELIX_IPV6SUPPORT": "true"}
     for pool in settings.pools:
@@ -110,7 +110,7 @@ def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
         COMMAND,
         (BIRD, FELIX),
         fields,
-        read_variables=(AUTODETECTION, *VARIABLES),
+        read_variables=(*autodetection.variables(families), *VARIABLES),
         fixed_variables=fixed_settings.variables(families),
     )
     ignored_cni_fields = functools.partial(fixed_settings.ignored_cni_fields, families=families)

@@ -25,7 +25,7 @@ from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import ExhaustedError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
+from podwire.emulator.net.addr import V6, Prefix, format_ip, parse_address
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
@@ -129,11 +129,12 @@ class FlannelNode(NodeNetwork):
     ) -> Choice | None:
         """Select the interface, if there is a choice; raises UsageError."""
         machine = self._machine
-        if options == DEFAULT_OPTIONS and not machine.config.topology.is_routed:
+        is_plain = options == DEFAULT_OPTIONS and not machine.config.topology.is_routed
+        if is_plain and (self._is_as_booted() or not machine.env.behavior.detects_interfaces):
             return None
         from podwire.agents.flannel.node.interface import choose
 
-        choice = choose(options, machine.kernel.root, log)
+        choice = choose(options, machine.kernel.root, log, min(machine.config.families))
         if machine.config.ip6 and not self._ipv6_of(choice.name):
             raise UsageError(f"failed to find IPv6 address for interface {choice.name}")
         if backend == "host-gw" and choice.public_ip != choice.ip:
@@ -143,9 +144,23 @@ class FlannelNode(NodeNetwork):
             )
         return choice
 
+    def _is_as_booted(self) -> bool:
+        """Return whether the NIC still has the default route and the node's own address first."""
+        machine = self._machine
+        first = next((x.ip for x in machine.kernel.root.addrs() if x.dev == machine.nic), 0)
+        return first == machine.config.ip and self._default_device() == machine.nic
+
+    def _default_device(self) -> str | None:
+        """Return the device of the first default route, of IPv4 if the cluster has it."""
+        version = min(self._machine.config.families)
+        table = self._machine.kernel.root.tables(version)["main"]
+        return next((each.dev for each in table.at(Prefix(0 if version == 4 else V6, 0))), None)
+
     def _ipv6_of(self, interface: str) -> int:
-        nics = (each for each in self._machine.config.machine.interfaces if each.name == interface)
-        return next((each.ip for nic in nics for each in nic.addresses if each.ip > IP_MAX), 0)
+        """Return a global IPv6 address of a device, preferably the cluster file's; 0 if none."""
+        planned, root = self._machine.config.machine.addresses, self._machine.kernel.root
+        found = [x.ip for x in root.addrs(6) if x.dev == interface and x.scope == "global"]
+        return min(found, key=lambda ip: ip not in planned, default=0)
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Take ``--ip-masq`` and the options that select the interface."""
@@ -214,7 +229,8 @@ class FlannelNode(NodeNetwork):
         backend, _ = self._read_backend(options, data)
         self._read_networks(data)
         kind = self._backend_type if backend is None else backend.type
-        return self._invalid_settings(self._choose(options, kind), is_direct=kind == "host-gw")
+        choice = self._choose(options, kind)
+        return self._invalid_settings(choice, options, is_direct=kind == "host-gw")
 
     def pod_server(
         self, ctx: ContainerContext, unit: Callable[[str], Unit]
@@ -231,13 +247,26 @@ class FlannelNode(NodeNetwork):
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """Settings that cannot work, or a lease that another client has rewritten or taken."""
         found = self._invalid_settings(
-            self._choice, is_direct="host-gw" in self._annotations.values()
+            self._choice, self._options, is_direct="host-gw" in self._annotations.values()
         )
+        found = found or self._unusable_default_route()
         if not found and self._knowledge and (stored := self._knowledge()[0].rewritten):
             from podwire.agents.flannel.node.lease_reasons import rewritten
 
             return [rewritten(stored, self._machine.config)]
         return found or self._stale_bridge()
+
+    def _unusable_default_route(self) -> Sequence[Misconfiguration]:
+        """Return why flanneld cannot start if another device has taken the default route."""
+        is_taken = self._default_device() not in (None, self._machine.nic)
+        if is_taken and not self._is_ready and self._options == DEFAULT_OPTIONS:
+            try:
+                self._choose(self._options, "")
+            except UsageError as error:
+                from podwire.agents.flannel.node.interface import without_interface
+
+                return [without_interface(self._machine.config, error)]
+        return ()
 
     def _stale_bridge(self) -> Sequence[Misconfiguration]:
         for former, current in itertools.product(self._on_bridge(self._former), self._leased):
@@ -275,14 +304,14 @@ class FlannelNode(NodeNetwork):
                 yield reason
 
     def _invalid_settings(
-        self, choice: Choice | None, *, is_direct: bool
+        self, choice: Choice | None, options: IfaceOptions, *, is_direct: bool
     ) -> Sequence[Misconfiguration]:
         """A wrong interface, or the backend host-gw if there are nodes in other subnets."""
         config = self._machine.config
         if choice is not None:
             from podwire.agents.flannel.node.interface import misconfigurations
 
-            if found := [*misconfigurations(config, choice)]:
+            if found := [*misconfigurations(config, choice, options, self._ipv6_of(choice.name))]:
                 return found
         if not is_direct:
             return ()
@@ -391,14 +420,7 @@ class FlannelNode(NodeNetwork):
             env.log.info("%s", note)
         backend = self._backend_type if self._backend is None else self._backend.type
         while True:
-            try:
-                self._choice = self._choose(
-                    self._options, backend, functools.partial(env.log.info, "%s")
-                )
-            except UsageError as error:
-                env.log.error("%s", error)
-                await asyncio.sleep(RESTART_S)
-                continue
+            self._choice = await self._until_chosen(backend, env)
             try:
                 await run_flannel(self._with_choice(flannel), env, self._machine.kernel)
             except LeaseRevokedError as error:
@@ -409,6 +431,23 @@ class FlannelNode(NodeNetwork):
                 env.log.error("Error registering network: failed to acquire lease: %s", error)
             finally:
                 self._is_ready = False
+            await asyncio.sleep(RESTART_S)
+
+    async def _until_chosen(self, backend: str, env: RoleEnv) -> Choice | None:
+        """Select the interface, as often as a supervisor would restart flanneld for it."""
+        last_error = ""
+        while True:
+            lines: list[str] = []
+            try:
+                choice, error = self._choose(self._options, backend, lines.append), ""
+            except UsageError as failure:
+                choice, error = None, str(failure)
+            if not error or error != last_error:
+                for line in lines:
+                    env.log.info("%s", line)
+                if not error:
+                    return choice
+                env.log.error("%s", last_error := error)
             await asyncio.sleep(RESTART_S)
 
     def _with_choice(self, flannel: FlannelConfig) -> FlannelConfig:

@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import functools
 import re
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS
 from podwire.agents.node_base.core.attachment import wrong_interface
 from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import V6, Prefix, format_ip, ip_version, parse_ip
+from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -23,23 +27,29 @@ if TYPE_CHECKING:
 
 
 class Choice(NamedTuple):
-    """An interface, its address, and the address that other nodes send to."""
+    """An interface, its IPv4 address, and the address that other nodes send to."""
 
     name: str
     ip: int
     public_ip: int
 
 
-def choose(options: IfaceOptions, ns: NetNs, log: Callable[[str], None]) -> Choice:
-    """Apply the options to a node's interfaces; raises UsageError with flanneld's last words."""
+def choose(
+    options: IfaceOptions, ns: NetNs, log: Callable[[str], None], version: int = 4
+) -> Choice:
+    """Apply the options to a node's interfaces; raises UsageError with flanneld's last words.
+
+    Without options, the default route of the IP ``version`` decides.
+    """
     attempts = [(name, functools.partial(_by_name, name)) for name in options.names]
     attempts += [(text, functools.partial(_by_pattern, text)) for text in options.patterns]
     if options.can_reach:
         attempts.append((options.can_reach, functools.partial(_by_route, options.can_reach)))
     if not attempts:
         try:
-            found = _by_name(options.public_ip, ns, log) if options.public_ip else _default(ns, log)
-            return _with_public_ip(*found, options.public_ip, log)
+            public = options.public_ip
+            found = _by_name(public, ns, log) if public else _default(ns, log, version)
+            return _with_public_ip(*found, public, log)
         except UsageError as error:
             raise UsageError(f"Failed to find any valid interface to use: {error}") from None
     failures = []
@@ -88,10 +98,13 @@ def _first_address(name: str, ns: NetNs) -> tuple[str, int]:
     return name, addresses[0]
 
 
-def _default(ns: NetNs, log: Callable[[str], None]) -> tuple[str, int]:
+def _default(ns: NetNs, log: Callable[[str], None], version: int) -> tuple[str, int]:
     log("Determining IP address of default interface")
-    for route in ns.main.at(Prefix(0, 0)):
+    for route in ns.tables(version)["main"].at(Prefix(0 if version == 4 else V6, 0)):
         if name := route.nexthops[0].dev if route.nexthops else route.dev:
+            if version == 6 and not _addresses(ns)[name]:
+                # Leases are identified by an IPv4 address, also in a cluster without IPv4.
+                return name, next(chain.from_iterable(_addresses(ns).values()), 0)
             return _first_address(name, ns)
     raise UsageError("failed to get default interface: Unable to find default route")
 
@@ -140,8 +153,10 @@ def _by_route(text: str, ns: NetNs, log: Callable[[str], None]) -> tuple[str, in
     raise UsageError(f"failed to get ifcanreach based interface: couldn't lookup route to {text}")
 
 
-def misconfigurations(config: NodeConfig, choice: Choice) -> Iterator[Misconfiguration]:
-    """Yield why other nodes cannot reach the public address."""
+def misconfigurations(
+    config: NodeConfig, choice: Choice, options: IfaceOptions, ip6: int
+) -> Iterator[Misconfiguration]:
+    """Yield why other nodes cannot reach the public address, or ``ip6`` if it is not 0."""
     address = format_ip(choice.public_ip)
     if choice.public_ip != choice.ip and choice.public_ip not in config.machine.addresses:
         yield Misconfiguration(
@@ -151,18 +166,46 @@ def misconfigurations(config: NodeConfig, choice: Choice) -> Iterator[Misconfigu
             "Remove flanneld's --public-ip (network.publicIP in the cluster file), or set it to "
             f"{format_ip(choice.ip)}.",
         )
-    elif wrong := wrong_interface(config.topology, config.name, choice.public_ip):
-        chosen, better, peers = wrong
-        remedy = f"Set network.iface to {better} in the cluster file (flanneld's --iface)."
-        if config.system_pods:
-            remedy = (
-                f"Pass --iface={better} to flanneld, in place of any other interface option: "
-                "kubectl -n kube-flannel edit daemonset kube-flannel-ds"
-            )
-        yield Misconfiguration(
-            "wrong-interface",
-            f"flannel on {config.name} chose the interface {chosen} ({address}), which other "
-            f"nodes cannot reach; they reach the node at {better}.",
-            remedy,
-            peers,
+        return
+    for version in config.families:
+        ip = choice.public_ip if version == 4 else ip6
+        if ip and (wrong := wrong_interface(config.topology, config.name, ip, choice.name)):
+            cause = wrong.describe("flannel", config.name, ip)
+            found = _with_remedy(cause, wrong.better, config, options, is_added=wrong.is_added)
+            address = format_ip(ip) if wrong.is_added else ""
+            yield found._replace(peers=wrong.peers, unless_routed_to=address)
+            return
+
+
+def without_interface(config: NodeConfig, error: UsageError) -> Misconfiguration:
+    """Describe a flanneld without options that cannot use the default route's interface."""
+    cause = f"flannel on {config.name} takes the default route's interface, and fails: {error}."
+    return _with_remedy(cause, config.machine.nic.name, config, DEFAULT_OPTIONS, is_added=True)
+
+
+def _with_remedy(
+    cause: str, better: str, config: NodeConfig, options: IfaceOptions, *, is_added: bool
+) -> Misconfiguration:
+    """Return the finding; with ``is_added``, a change of the running node has caused it."""
+    found = Misconfiguration("wrong-interface", cause, "")
+    if config.system_pods and options.names:
+        return found._replace(
+            remedy=f"Pass --iface={better} to flanneld, in place of any other interface option: "
+            "kubectl -n kube-flannel edit daemonset kube-flannel-ds"
         )
+    if config.system_pods:
+        # Without ``command``, undoing an edit of the DaemonSet is preferred if that is enough.
+        program = "kubectl -n kube-flannel set env daemonset/kube-flannel-ds"
+        set_env = Command(program, (f"FLANNELD_IFACE={better}",))
+        return found._replace(remedy=f"Select the interface, as --iface does: {set_env}")
+    remedy = f"Set network.iface to {better} in the cluster file (flanneld's --iface)"
+    machine, on_node = config.machine, ("podwire", "exec", config.name, "--")
+    gateway = next(iter(machine.gateways), 0) if 4 in config.families else machine.gateway6
+    if not (is_added and gateway and options == DEFAULT_OPTIONS and better == machine.nic.name):
+        return found._replace(remedy=f"{remedy}.")
+    ip = ("ip",) if ip_version(gateway) == 4 else ("ip", "-6")
+    return found._replace(
+        remedy=f"{remedy}. To repair the running node, give the default route back to {better}",
+        command=(*on_node, *ip, "route", "replace", "default", "via", format_ip(gateway)),
+        restart=(*on_node, "systemctl", "restart", FLANNELD),
+    )

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
+
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from podwire.emulator.net.topology import Interface, Topology
@@ -34,14 +36,38 @@ def nodes_without_path(topology: Topology, name: str, interface: Interface) -> l
     ]
 
 
-def wrong_interface(topology: Topology, name: str, ip: int) -> tuple[str, str, list[str]] | None:
-    """Return the interface with ``ip``, a better one, and the nodes that reach only the latter."""
-    interfaces = topology.by_name[name].interfaces
-    chosen = next((each for each in interfaces if any(ip == a.ip for a in each.addresses)), None)
-    if chosen is None or len(interfaces) == 1:
+class WrongInterface(NamedTuple):
+    """The device that a daemon has chosen, a better one, and the nodes that reach only the latter.
+
+    With ``is_added``, a user has added the address outside the cluster's subnets.  Then the routes
+    of the other nodes decide which of them reach it, and ``peers`` is empty.
+    """
+
+    chosen: str
+    better: str
+    peers: list[str]
+    is_added: bool = False
+
+    def describe(self, daemon: str, node: str, ip: int) -> str:
+        """Return the cause of a finding."""
+        return (
+            f"{daemon} on {node} chose the interface {self.chosen} ({format_ip(ip)}), which other "
+            f"nodes cannot reach; they reach the node at {self.better}."
+        )
+
+
+def wrong_interface(topology: Topology, name: str, ip: int, device: str) -> WrongInterface | None:
+    """Check an address that a node announces; ``device`` has it, unless the topology says which."""
+    machine = topology.by_name[name]
+    interfaces = machine.interfaces
+    link = next((each for each in interfaces if any(ip in a.subnet for a in each.addresses)), None)
+    if ip == machine.loopback or (link is not None and len(interfaces) == 1):
         return None
     lost = {each: nodes_without_path(topology, name, each) for each in interfaces}
     best = min(interfaces, key=lambda each: len(lost[each]))
-    if len(lost[best]) >= len(lost[chosen]):
+    if link is None:
+        return WrongInterface(device, best.name, [], is_added=True)
+    if len(lost[best]) >= len(lost[link]):
         return None
-    return chosen.name, best.name, [node for node in lost[chosen] if node not in lost[best]]
+    chosen = link.name if ip in machine.addresses else device
+    return WrongInterface(chosen, best.name, [x for x in lost[link] if x not in lost[best]])

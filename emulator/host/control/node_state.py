@@ -358,6 +358,8 @@ class Misconfigured(TypedDict):
     command: list[str]
     restart: NotRequired[list[str]]
     further_commands: NotRequired[list[list[str]]]
+    # Nodes before 0.7.0 omit this field.
+    unless_routed_to: NotRequired[str]
 
 
 class SystemPodState(TypedDict):

@@ -95,7 +95,16 @@ def test_versions_2_to_4_keep_their_timing(tmp_path_factory, replay, setup_seed,
         (5, ["callback_jitter"]),
         (6, ["callback_jitter", "portable_order"]),
         (7, ["callback_jitter", "portable_order", "linux_sockets"]),
-        (8, ["callback_jitter", "portable_order", "linux_sockets", "exact_faults"]),
+        (
+            8,
+            [
+                "callback_jitter",
+                "portable_order",
+                "linux_sockets",
+                "exact_faults",
+                "detects_interfaces",
+            ],
+        ),
     ],
 )
 def test_a_rewritten_file_keeps_the_behavior_of_its_version(tmp_path, version, switches) -> None:
@@ -112,7 +121,9 @@ def test_a_rewritten_file_keeps_the_behavior_of_its_version(tmp_path, version, s
 def test_a_field_overrides_the_behavior_of_the_version(tmp_path) -> None:
     file = tmp_path / "replay.yaml"
     file.write_text("{version: 7, seed: 1, faults: [], exact_faults: true, linux_sockets: false}")
-    assert read_replay(str(file)).behavior == Behavior(linux_sockets=False)
+    assert read_replay(str(file)).behavior == Behavior(
+        linux_sockets=False, detects_interfaces=False
+    )
 
 
 @given(REPLAYS, TEXTS, TEXTS, st.sampled_from([Replay.text, reformatted]))

@@ -15,6 +15,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
 )
 from podwire.emulator.diagnosis.core.model.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.routing.added_addresses import nodes_without_route
 from podwire.emulator.net.faults import BIRD
 
 if TYPE_CHECKING:
@@ -39,8 +40,13 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                 continue
             else:
                 breaks = Breaks.ROUTES
+            peers = setting["peers"]
+            if address := setting.get("unless_routed_to"):
+                peers = nodes_without_route(evidence, name, address)
+                if not peers:
+                    continue
             finding = finding_for(setting, name, evidence.network)
-            yield Obstacle(finding, breaks, frozenset([name]), peers=frozenset(setting["peers"]))
+            yield Obstacle(finding, breaks, frozenset([name]), peers=frozenset(peers))
 
 
 def _missing_calico_node(

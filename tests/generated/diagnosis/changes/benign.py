@@ -36,7 +36,7 @@ def benign(rng: Random, survey: Survey) -> Change:
         "unused range discarded": [f"{ip} route add blackhole {unused}"],
         "unused table": [f"{ip} route add unreachable default table 77"],
         "empty table": [f"{ip} rule add from all lookup 77"],
-        "spare device": ["ip link add spare0 type dummy", f"ip addr add {unused} dev spare0"],
+        "spare device": ["ip link add dummy1 type dummy", f"ip addr add {unused} dev dummy1"],
         "tuning": ["sysctl -w net.ipv4.tcp_keepalive_time=600"],
     }
     standby = deployment("standby", rng.choice(NODES), {"image": "nginx"}, replicas=0)

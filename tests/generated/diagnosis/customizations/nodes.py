@@ -97,12 +97,13 @@ def static_route(rng: Random, survey: Survey) -> Customization:
     table = f" table {_TABLE}" if has_rule else ""
     rule = f"to {prefix} lookup {_TABLE} priority 500"
     # On lo, it would become the source for devices without an address, such as mgmt0 in a rack.
-    own = f"{address}/{32 if version == 4 else 128} dev storage0"
-    device = ["ip link add storage0 type dummy", "ip link set storage0 up", f"ip addr add {own}"]
+    # With most other names, a calico-node that restarts would take the address.
+    own = f"{address}/{32 if version == 4 else 128} dev dummy0"
+    device = ["ip link add dummy0 type dummy", "ip link set dummy0 up", f"ip addr add {own}"]
     lines = [f"{ip} route add {prefix} via {gateway}{table}"]
     checks = [
         Check(near, f"{ip} route show{table} | grep -q '{prefix} via {gateway}'"),
-        Check(far, f"ip addr show dev storage0 | grep -q {address}"),
+        Check(far, f"ip addr show dev dummy0 | grep -q {address}"),
     ]
     if has_rule:
         lines.append(f"{ip} rule add {rule}")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.calico.core.autodetection import detect, parse_method
+from podwire.agents.calico.core.autodetection import Method, detect, parse_method, read_detection
 from podwire.agents.calico.network import Calico
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 from podwire.emulator.net.stack.records import AddrInfo
 
 ADDRESSES = [
@@ -18,6 +18,8 @@ ADDRESSES = [
     AddrInfo(3, "eth1", parse_ip("10.0.1.1"), 24),
     AddrInfo(3, "eth1", parse_ip("10.0.1.2"), 24),
     AddrInfo(4, "docker0", parse_ip("172.17.0.1"), 16),
+    AddrInfo(5, "br-0123456789ab", parse_ip("172.18.0.1"), 16),
+    AddrInfo(6, "podman0", parse_ip("10.88.0.1"), 16),
 ]
 
 
@@ -51,6 +53,65 @@ def test_a_method_selects_an_address(method: str, address: str) -> None:
 def test_a_method_may_find_nothing(method: str) -> None:
     with pytest.raises(UsageError, match="Unable to auto-detect"):
         detected(method)
+
+
+@pytest.mark.parametrize(
+    ("method", "address"),
+    [("", "fd01::1"), ("cidr=fd00::/16", "fd00::1"), ("interface=0", "fd00::1")],
+)
+def test_ipv6_has_the_same_methods_and_skips_link_local_addresses(
+    method: str, address: str
+) -> None:
+    listed = [(2, "eth0", "fd00::1"), (3, "eth1", "fd01::1"), (4, "tun0", "fe80::1")]
+    addresses = [AddrInfo(index, name, parse_address(ip), 64) for index, name, ip in listed]
+    found = detect(parse_method(method, 6), addresses, addresses[0].ip, lambda ip: None)
+    assert format_ip(found.address.ip) == address
+    assert "IPv6" in found.message
+
+
+@pytest.mark.parametrize(
+    ("env", "interval_s"),
+    [
+        ({}, 0),
+        ({"IP6": "autodetect"}, 0),
+        ({"IP": "autodetect"}, 60),
+        ({"IP": "none", "IP6": "autodetect"}, 60),
+        ({"IP_AUTODETECTION_METHOD": "first-found"}, 60),
+        ({"IP6_AUTODETECTION_METHOD": "first-found"}, 60),
+        ({"IP": "autodetect", "AUTODETECT_POLL_INTERVAL": "1m30s"}, 90),
+    ],
+)
+def test_detection_is_repeated_only_if_the_user_has_asked_for_it(
+    env: dict[str, str], interval_s: float
+) -> None:
+    detection = read_detection(env, (4, 6))
+    assert (detection.interval_s, detection.ignored) == (interval_s, ())
+
+
+def test_an_address_or_none_replaces_the_method() -> None:
+    env = {"IP": "10.0.1.2/24", "IP_AUTODETECTION_METHOD": "interface=eth0", "IP6": "none"}
+    methods = read_detection(env, (4, 6)).methods
+    assert methods == {4: Method("given", ("10.0.1.2",))}
+    found = detect(methods[4], ADDRESSES, parse_ip("10.0.9.1"), lambda ip: None)
+    assert format_ip(found.address.ip) == "10.0.1.2"
+    with pytest.raises(UsageError, match="valid IPv4 address: IP=eth0"):
+        read_detection({"IP": "eth0"}, (4,))
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "AUTODETECT_POLL_INTERVAL=soon",
+        "AUTODETECT_POLL_INTERVAL=1ms",
+        "IP6_AUTODETECTION_METHOD=can-reach=example.com",
+    ],
+)
+def test_a_value_without_effect_is_reported(setting: str) -> None:
+    name, _, value = setting.partition("=")
+    detection = read_detection({"IP": "autodetect", name: value}, (4, 6))
+    (note,) = detection.ignored
+    assert note.startswith(setting)
+    assert detection.interval_s == 60
 
 
 @pytest.mark.parametrize(
