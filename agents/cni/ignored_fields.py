@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.setting_tables import Table
 
+# Each plugin gets these fields of its configuration.
+_INHERITED: Final = ("name", "cniVersion")
 # The fields of a configuration, and below each plugin's type those of that plugin.
 PORTMAP: Final[Table] = {
     **each_of("portmap.type"),
@@ -44,7 +46,9 @@ INSTALLED: Final[Table] = {
     **BANDWIDTH,
     **each_of("tuning.type tuning.sysctl tuning.mac tuning.mtu tuning.txQLen"),
     **each_of("tuning.promisc tuning.allmulti", Fixed("pods' interfaces keep their mode", "false")),
-    **each_of("firewall loopback sbr vrf", Fixed("the plugin is skipped")),
+    **each_of(
+        "firewall loopback sbr vrf", Fixed("the plugin is skipped, unless /opt/cni/bin has it")
+    ),
 }
 
 
@@ -54,10 +58,13 @@ def fields_of(text: str) -> dict[str, Any] | None:
         document = json.loads(text)
         plugins = document.pop("plugins", None)
         if plugins is None:
-            own = {key: document.pop(key) for key in ("name", "cniVersion") if key in document}
-            document, plugins = own, [document]
+            plugins = [document]
+            document = {key: value for key, value in document.items() if key in _INHERITED}
         for plugin in plugins:
-            document[str(plugin["type"])] = plugin
+            own = {key: value for key, value in plugin.items() if key not in _INHERITED}
+            if plugin["type"] == "portmap":
+                own["capabilities"] = {"portMappings": False, **(own.get("capabilities") or {})}
+            document[str(plugin["type"])] = own
     except MALFORMED:
         return None
     return dict(document)

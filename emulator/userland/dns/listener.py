@@ -107,6 +107,7 @@ class DnsListener:
         self._server.ports = {key: ports.get(key, port) for key, port in server.ports.items()}
         for key, port in self._server.ports.items():
             port.zones = server.ports[key].zones
+        self._server.unused = server.unused
         self._codec.forget()
 
     def close(self) -> None:

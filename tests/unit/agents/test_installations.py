@@ -42,3 +42,12 @@ def test_the_warning_names_the_remedy(image: str, system_pod: str, advice: str |
     running = Running("flannel", [("ns", system_pod)] if system_pod else [])
     found = findings(features, "DaemonSet", obj, running=running)
     assert [str(advice) in each for each in found] == ([True] if advice else [])
+
+
+@pytest.mark.parametrize("network", ["flannel", "calico"])
+def test_canal_is_referred_to_flannel_with_policies(network: str) -> None:
+    containers = [{"image": "calico/node"}, {"image": "flannel/flannel"}]
+    spec = {"template": {"spec": {"containers": containers}}}
+    (reason,) = Running(network).reasons({"metadata": {"name": "canal"}, "spec": spec})
+    assert "Canal is idle" in reason.cause
+    assert "--network flannel and networkPolicies: true" in reason.remedy
