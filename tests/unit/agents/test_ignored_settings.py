@@ -83,7 +83,6 @@ SAMPLES: dict[str, dict[str, Any]] = {
             "FELIX_BPFENABLED": "false",
             "FELIX_HEALTHENABLED": "true",
             "FELIX_WIREGUARDENABLED": "False",
-            "IP": "autodetect",
             "NODENAME": NODE_NAME,
         },
         "init": {"CNI_CONF_NAME": "10-calico.conflist", "SLEEP": "false"},
@@ -230,9 +229,9 @@ def test_the_section_of_ipvs_counts_only_in_that_mode() -> None:
 
 
 def test_a_value_of_the_node_is_shown_as_its_field() -> None:
-    sample = edited("calico", "env", "IP", to={"fieldRef": {"fieldPath": "status.hostIP"}})
+    sample = edited("calico", "env", "NODENAME", to={"fieldRef": {"fieldPath": "status.hostIP"}})
     (note,) = notes("calico", sample)
-    assert note.startswith("the variable IP=$(status.hostIP) (")
+    assert note.startswith("the variable NODENAME=$(status.hostIP) (")
 
 
 def test_a_key_that_a_variable_reads_is_reported_once() -> None:
