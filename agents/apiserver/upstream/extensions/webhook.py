@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.admission.groups import require_valid
@@ -11,14 +12,14 @@ from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.registry import metallb_hooks
 from podwire.agents.apiserver.upstream.extensions.core import webhooks
 from podwire.emulator.kube.apimachinery.fielderrors import dotted
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, parse_json
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of, parse_json
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
     too_large,
     unavailable,
 )
-from podwire.emulator.kube.client.resource import Resource
+from podwire.emulator.kube.client.resource import DAEMONSETS, Resource
 from podwire.emulator.kube.fields.gaps import find_gaps
 from podwire.emulator.kube.metallb import kinds as metallb
 
@@ -37,6 +38,10 @@ if TYPE_CHECKING:
 
 # A review has the old and the new object, each of up to 3 MiB.
 MAX_REVIEW_BYTES: Final = 7 * 1024 * 1024
+_NAME_TAKEN: Final = (
+    "with the real control plane, the objects that come with the pod network do not give way to "
+    "yours; use kubectl apply, or create the cluster with --no-install-network"
+)
 
 
 class Webhook:
@@ -68,7 +73,21 @@ class Webhook:
     async def _warn(self, request: Object) -> Sequence[str]:
         group, kind, obj = request["kind"]["group"], request["kind"]["kind"], request["object"]
         gaps = [gap.text for gap in find_gaps(group, kind, obj) if not gap.entry.by_control_plane]
-        return (*self._config.not_emulated(kind, obj), *gaps)
+        return (*self._config.not_emulated(kind, obj), *gaps, *await self._name_taken(request))
+
+    async def _name_taken(self, request: Object) -> Sequence[str]:
+        """Explain why the creation of the pod network's DaemonSet is about to fail."""
+        if request["kind"]["kind"] != DAEMONSETS.kind or request["operation"] != "CREATE":
+            return ()
+        place = namespace_of(request["object"]), name_of(request["object"])
+        supplied = (each for each in self._config.supplied if each["kind"] == DAEMONSETS.kind)
+        if place not in ((namespace_of(each), name_of(each)) for each in supplied):
+            return ()
+        # An error would reject the write.
+        with contextlib.suppress(StatusError):
+            if await self._copies.read(DAEMONSETS, *place):
+                return (_NAME_TAKEN,)
+        return ()
 
     async def _reject_misdirected(self, request: Object) -> Sequence[str]:
         """Reject an object that the real API server would store where no program reads it."""

@@ -26,6 +26,7 @@ from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import ObjectList
 from podwire.emulator.kube.cluster_policy.definitions import DEFINITIONS as POLICY_DEFINITIONS
 from podwire.emulator.kube.fields.gaps import find_gaps
@@ -178,6 +179,21 @@ async def test_what_only_the_built_in_control_plane_ignores_draws_no_warning() -
     assert [text.split()[0] for text in found] == ["StatefulSet", "spec.template.spec.hostPID"]
 
 
+@pytest.mark.parametrize(
+    ("operation", "name", "warns"),
+    [("CREATE", "other", True), ("UPDATE", "other", False), ("CREATE", "deleted", False)],
+)
+async def test_creating_a_supplied_daemon_set_draws_a_warning(
+    operation: str, name: str, warns: bool
+) -> None:
+    obj = {"kind": "DaemonSet", "metadata": {"namespace": "a", "name": name}}
+    webhook = _webhook(not_emulated=lambda kind, obj: (), supplied=[obj])
+    kind = {"group": "apps", "kind": "DaemonSet"}
+    request = {"kind": kind, "operation": operation, "object": obj}
+    found = await webhook.checks[webhooks.WARNINGS_PATH](request)
+    assert ["--no-install-network" in each for each in found] == [True] * warns
+
+
 async def test_any_networks_admission_gets_the_other_objects_and_decides() -> None:
     def admission(new: Any, old: Any, others: Any) -> ValidationResult:
         errors = (("spec.size", 0, "must be positive"),) if old else ()
@@ -243,6 +259,12 @@ class _Pods:
     def __init__(self, *keys: str) -> None:
         self.keys = list(keys)
         self.failure: ApiError | None = None
+
+    async def get(self, resource: Any, namespace: str, name: str) -> Any:
+        for each in (await self.list(resource, namespace)).items:
+            if each["metadata"]["name"] == name:
+                return each
+        raise ApiError(404, "NotFound", f"{name} not found")
 
     async def list(self, resource: Resource, namespace: str) -> ObjectList:
         if self.failure is not None:
