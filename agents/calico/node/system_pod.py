@@ -79,9 +79,10 @@ def environment_of(
 def own_versions(argv: Sequence[str], env: Mapping[str, str]) -> list[int] | None:
     """Return the IP versions whose pools a container describes; None for the supplied one.
 
-    No other manifest has its command, and edits of its variables leave existing pools alone.
+    Edits of that one's variables leave existing pools alone.  No other manifest has its command,
+    but a manifest that is merged into it keeps that, and adds DATASTORE_TYPE.
     """
-    if tuple(argv) == COMMAND:
+    if tuple(argv) == COMMAND and "DATASTORE_TYPE" not in env:
         return None
     if env.get(NO_DEFAULT_POOLS, "").lower() == "true":
         return [4, 6]

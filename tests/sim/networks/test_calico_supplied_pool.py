@@ -58,6 +58,12 @@ async def install(cluster: Cluster, **pool: str) -> None:
     await settle(cluster)
 
 
+async def edit_variables(cluster: Cluster, env: list[dict[str, str]]) -> None:
+    patch = {"spec": {"template": {"spec": {"containers": [{"name": "calico-node", "env": env}]}}}}
+    await cluster._api.client.patch(DAEMONSETS, "kube-system", "calico-node", patch, "strategic")
+    await settle(cluster)
+
+
 async def pool_of(cluster: Cluster) -> tuple[str, str, str]:
     spec = (await cluster.get(POOL))["spec"]
     return spec["cidr"], spec["ipipMode"], spec["vxlanMode"]
@@ -120,16 +126,23 @@ async def test_the_pool_stays_until_the_users_daemon_set_describes_one(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
-    main = {"name": "calico-node", "env": variables(CIDR="10.48.0.0/16")}
-    patch = {"spec": {"template": {"spec": {"containers": [main]}}}}
-    await cluster._api.client.patch(DAEMONSETS, "kube-system", "calico-node", patch, "strategic")
-    await settle(cluster)
+    await edit_variables(cluster, variables(CIDR="10.48.0.0/16"))
     assert await pool_of(cluster) == (SUPPLIED, "Always", "Never")
 
     await cluster.delete("daemonset/calico-node", namespace="kube-system")
     await install(cluster)
     assert await pool_of(cluster) == (SUPPLIED, "Always", "Never")
     await install(cluster, IPIP="CrossSubnet")
+    assert await pool_of(cluster) == (SUPPLIED, "CrossSubnet", "Never")
+
+
+@cluster_of()
+async def test_a_manifest_that_is_merged_into_the_supplied_daemon_set_is_the_users(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    env = [{"name": "DATASTORE_TYPE", "value": "kubernetes"}, *variables(IPIP="CrossSubnet")]
+    await edit_variables(cluster, env)
     assert await pool_of(cluster) == (SUPPLIED, "CrossSubnet", "Never")
 
 
