@@ -133,7 +133,8 @@ class Translation:
         if networking["disableDefaultCNI"]:
             self.warnings.append(
                 "networking.disableDefaultCNI: not emulated: the cluster starts with the built-in "
-                "Calico, so its nodes are Ready before you install a network"
+                "Calico, so its nodes are Ready before you install a network; your own Calico "
+                "replaces it, and any other network stays idle"
             )
             return {"type": "calico", "podCIDR": pod_cidr}
         # kindnet has a route to every node, no tunnel, and enforces NetworkPolicies.
