@@ -203,9 +203,10 @@ class Registration:
 
     def _supplies_pools(self) -> bool:
         """Return whether no user has chosen the pools, apart from the cluster's range."""
-        settings = self._settings
-        is_chosen = self.own_versions is not None or self.pools != settings.pools
-        return self._config.system_pods and settings.has_default_pools and not is_chosen
+        config, settings = self._config, self._settings
+        if not (config.system_pods and config.installs_network and settings.has_default_pools):
+            return False
+        return self.own_versions is None and self.pools == settings.pools
 
     def _initial_resources(self) -> Iterator[Resource]:
         if reserved := self._settings.reserved:

@@ -187,7 +187,7 @@ def controlplane_config(
         accounts={name: rules for name, rules in accounts.items() if rules},
         open_journal=lambda: _open_journal(plan),
         # The first is kube-proxy, which no user installs.
-        supplied=tuple(obj for pod in system_pods[1:] for obj in pod.manifest()),
+        supplied=tuple(obj for pod in supplied[1:] for obj in pod.manifest()),
     )
     return ControlPlaneConfig(
         apiserver if dashboard is None else dashboard(apiserver, plan.spec.name),

@@ -26,7 +26,6 @@ from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import ObjectList
 from podwire.emulator.kube.cluster_policy.definitions import DEFINITIONS as POLICY_DEFINITIONS
 from podwire.emulator.kube.fields.gaps import find_gaps
