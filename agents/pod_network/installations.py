@@ -103,10 +103,6 @@ def without_effect(
     for reason in (each for daemon_set in daemon_sets for each in running.reasons(daemon_set)):
         # The report of diagnose shows only the cause of a note.
         yield reason._replace(cause=f"{reason.cause} {reason.remedy}.")
-    overruled = {text: each for each in states for text in each.get("overruled", ())}
-    for text, each in overruled.items():
-        subject = "DaemonSet", each["name"], each["namespace"]
-        yield Reason(NOT_APPLIED, text, "Do that, or remove the setting", subject=subject)
     for each in (each for each in states if each["unapplied"]):
         cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
         remedy = "To apply the change, restart them"

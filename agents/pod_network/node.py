@@ -206,10 +206,10 @@ class NodeNetwork:
         """
         return ()
 
-    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[str]:
+    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[Reason]:
         """Describe the container's settings that the cluster's state now keeps from applying.
 
-        Each text says what to do, and becomes a note of diagnosis.
+        Each becomes a note of diagnosis.
         """
         return ()
 

@@ -14,6 +14,7 @@ import dataclasses
 import functools
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.bird.core.machine.kernel import PROTOCOL
 from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
 from podwire.agents.bird.families import merged, run_each
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
@@ -292,6 +293,8 @@ class CalicoNode(NodeNetwork):
             for version in self._families:
                 if line := self._addresses[version].log_line:
                     own.log.info("%s", line)
+            if BIRD in self.unused_units:
+                self._remove_bird_routes()
             overrides = dict(self._environment.felix) if self._environment else {}
             current = dataclasses.replace(felix, overrides=overrides)
 
@@ -307,6 +310,13 @@ class CalicoNode(NodeNetwork):
                 await run_each(self._families, own, run_one)
 
         await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
+
+    def _remove_bird_routes(self) -> None:
+        """Remove what an earlier backend has left, which could shadow the routes of felix."""
+        ns = self._machine.kernel.root
+        for route in [each for version in self._families for each in ns.routes("main", version)]:
+            if route.protocol == PROTOCOL:
+                ns.route_del(route)
 
     async def _run_confd(self, daemon_env: DaemonEnv) -> None:
         async def run(version: int, env: RoleEnv) -> None:
@@ -404,7 +414,7 @@ class CalicoNode(NodeNetwork):
         wrong = (wrong_interface_of(self._config, found[each], env) for each in self._families)
         return [*filter(None, wrong)]
 
-    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[str]:
+    def overruled_settings(self, argv: Sequence[str], env: Mapping[str, str]) -> Sequence[Reason]:
         """The variables that differ from the existing pools."""
         from podwire.agents.calico.node.system_pod import COMMAND, environment_of
         from podwire.agents.calico.node.variable_reasons import unused_variables

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from podwire.agents.calico.node.environment import (
@@ -16,6 +15,7 @@ from podwire.agents.calico.node.startup import default_pool
 from podwire.agents.calico.resources.kinds import name_of, spec_of
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.validation.pool import default_pool_spec
+from podwire.agents.pod_network.installations import NOT_APPLIED
 from podwire.emulator.host.control.reasons import Reason
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 def unused_variables(
     wanted: Iterable[FirstPool], env: Mapping[str, str], pools: Sequence[Resource]
-) -> Iterator[str]:
+) -> Iterator[Reason]:
     """Describe the variables of a pool that was not created, because ``pools`` exist.
 
     They are compared with the most similar pool of their IP family.
@@ -48,15 +48,16 @@ def unused_variables(
         given = ", ".join(f"{each}={env[each]}" for each in names)
         stored = ", ".join(f"{field} {text_of(x)}" for field, x in differences[name].items())
         if differences[name].keys() & {"cidr", "blockSize"}:
-            delete = shlex.join(["podwire", "calicoctl", "delete", "ippool", *differences])
-            cure = f"run {delete}, restart calico-node, and recreate the pods"
+            remedy = "To apply it, delete the pool, then restart calico-node and recreate the pods"
+            command = "podwire", "calicoctl", "delete", "ippool", *differences
         else:
-            patch = {field: spec[field] for field in differences[name]}
-            cure = f"run {shlex.join(patch_command('ippool', name, **patch))}"
-        yield (
+            remedy = "To apply it, edit the pool"
+            command = patch_command("ippool", name, **{x: spec[x] for x in differences[name]})
+        cause = (
             f"Setting {given} has no effect: calico-node creates a pool only if none exists, and "
-            f"IPPool {name} has {stored}. To apply it, {cure}"
+            f"IPPool {name} has {stored}."
         )
+        yield Reason(NOT_APPLIED, cause, remedy, [command])
 
 
 def _spec(pool: Resource) -> dict[str, object]:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
     from podwire.agents.pod_network import Misconfiguration, NodeNetwork
     from podwire.agents.pod_network.node_config import NodeConfig
+    from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
@@ -248,7 +249,7 @@ class SystemPods:
         self._read_proxies(settings)
         return ()
 
-    def overruled(self, system: SystemPod, settings: Settings) -> Sequence[str]:
+    def overruled(self, system: SystemPod, settings: Settings) -> Sequence[Reason]:
         """See ``NodeNetwork.overruled_settings``."""
         if system.name == KUBE_PROXY:
             return ()

@@ -378,7 +378,7 @@ class SystemPodState(TypedDict):
     # Each setting of the pod without effect, with what happens instead; nodes before 0.7.0 omit it.
     ignored: NotRequired[list[str]]
     # The settings that the cluster's state keeps from applying, each with what to do.
-    overruled: NotRequired[list[str]]
+    overruled: NotRequired[list[Reason]]
     # Only if it rejects its settings; the cause is a clause.
     failure: NotRequired[Reason]
     # Only without a pod on this node: the command that installs the DaemonSet.

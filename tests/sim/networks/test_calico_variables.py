@@ -73,7 +73,7 @@ async def test_the_cure_for_a_wrong_range(podwire_cluster: Cluster) -> None:
     assert [each["cidr"] for each in await pools(cluster)] == ["192.168.0.0/16"]
     (note,) = await notes(cluster)
     assert "CALICO_IPV4POOL_CIDR=10.50.0.0/16" in note
-    assert "calicoctl delete ippool default-ipv4-ippool, restart calico-node" in note
+    assert "recreate the pods: podwire calicoctl delete ippool default-ipv4-ippool" in note
 
     await renew_pool(cluster)
     for name in ("client", "w1"):
@@ -134,7 +134,7 @@ async def test_the_vxlan_backend_runs_no_bird(podwire_cluster: Cluster) -> None:
     await cluster.apply(pod("far", "new"))
     await set_scene(cluster, is_routable=False)
     await asyncio.sleep(SETTLED_S)
-    assert "bird" not in await sh(cluster, "node-1", "ps ax")
+    assert "bird" not in await sh(cluster, "node-1", "ps ax; ip route")
     assert not await reaches(cluster, "client", await address_of(cluster, "far"))
     (finding,) = await cluster.diagnose()
     assert "CALICO_NETWORKING_BACKEND=vxlan" in finding.cause

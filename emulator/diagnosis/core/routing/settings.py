@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
 from podwire.emulator.diagnosis.core.model.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.diagnosis.core.routing.added_addresses import nodes_without_route
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.faults import BIRD
 
 if TYPE_CHECKING:
@@ -137,12 +138,25 @@ def _disagreement(
     return Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset(minority), frozenset(others))
 
 
+def _overruled(system_pods: Sequence[SystemPodState]) -> list[Reason]:
+    """Return each overruled setting once; a note shows only its cause, so that has the remedy."""
+    found = {}
+    for state in system_pods:
+        subject = "DaemonSet", state["name"], state["namespace"]
+        # JSON has turned them into lists.
+        for reason in (Reason(*each) for each in state.get("overruled", ())):
+            cause = f"{reason.cause} {with_commands(reason.remedy, reason.commands)}"
+            found[cause] = reason._replace(cause=cause, subject=subject)
+    return [*found.values()]
+
+
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     """Yield a note for each manifest of a network, or setting of a daemon, without effect."""
     system_pods: list[SystemPodState] = []
     for node in evidence.nodes.values():
         system_pods += node.get("system_pods", ())
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
+    reasons += _overruled(system_pods)
     of_dns = (
         each for review in evidence.dns_reviews.values() for each in review.get("ignored", ())
     )

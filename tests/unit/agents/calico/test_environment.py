@@ -144,10 +144,13 @@ def test_only_given_variables_are_compared_with_a_pool() -> None:
     stored = [default_pool(PLAIN4._replace(ipip_mode="Always", block_size=24))]
 
     def texts(**env: str) -> list[str]:
-        return [*unused_variables(read(**env).pools, env, stored)]
+        return [
+            f"{x.cause} {x.commands[0][-1]}"
+            for x in unused_variables(read(**env).pools, env, stored)
+        ]
 
     assert texts() == texts(CALICO_IPV4POOL_IPIP="always", CALICO_IPV6POOL_CIDR=str(V6)) == []
-    assert """-p '{"spec":{"ipipMode":"Never"}}'""" in texts(CALICO_IPV4POOL_IPIP="off")[0]
+    assert '{"spec":{"ipipMode":"Never"}}' in texts(CALICO_IPV4POOL_IPIP="off")[0]
     assert "has blockSize 24" in texts(CALICO_IPV4POOL_BLOCK_SIZE="26")[0]
     stored.append({**default_pool(PLAIN4), "metadata": {"name": "second"}})
     assert texts(CALICO_IPV4POOL_IPIP="off") == []
