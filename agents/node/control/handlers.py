@@ -295,7 +295,12 @@ class Handlers:
             return {"idle_s": {}, "rules": []}
         return {
             "idle_s": {name: now - at for name, at in self._env.notices.exchanged_at.items()},
-            "rules": bypassed_rules(config, self._kernel, self._uplink.links.machines),
+            "rules": bypassed_rules(
+                config,
+                self._kernel,
+                self._uplink.links.machines,
+                self._services.faults.programs.unused,
+            ),
         }
 
     async def _sessions(self, call: Call) -> list[Session]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shlex
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from tests.sim.cluster.test_system_pods import Daemon
 from tests.support.builders import pod
@@ -56,6 +58,17 @@ async def address_of(cluster: Cluster, name: str) -> str:
 
 async def reaches(cluster: Cluster, source: str, address: str, *options: str) -> bool:
     return (await cluster.exec(source, "ping", "-c1", "-W1", *options, address)).exit_code == 0
+
+
+async def status_on_map(cluster: Cluster) -> str:
+    """Return the state that the map's protocol view gets for the first node."""
+    machines = cluster._machines
+    control = (await machines.status())["nodes"][0]["control"]
+    async with (
+        NodeClient(control, machines.transport) as client,
+        contextlib.aclosing(client.protocol(0.0, [])) as batches,
+    ):
+        return next(each["state"] for each in await anext(batches) if each["kind"] == "status")
 
 
 async def assert_healthy(cluster: Cluster) -> None:
@@ -126,7 +139,7 @@ async def test_only_the_container_creates_a_pool(podwire_cluster: Cluster) -> No
     assert "podIP" not in (await cluster.get("pod/excluded"))["status"]
 
 
-@pytest.mark.podwire(**SETTINGS)
+@pytest.mark.podwire(**SETTINGS, control_traffic="emulated")
 async def test_the_vxlan_backend_runs_no_bird(podwire_cluster: Cluster) -> None:
     cluster, calico = podwire_cluster, Daemon(podwire_cluster, "calico-node")
     await calico.restart("calico-config", {"calico_backend": "vxlan"})
@@ -145,9 +158,12 @@ async def test_the_vxlan_backend_runs_no_bird(podwire_cluster: Cluster) -> None:
     assert await reaches(cluster, "client", far)
     assert "vxlan.calico" in await sh(cluster, "node-0", f"ip route get {far}")
     assert (await calico.status())["ready"]
+    await sh(cluster, "node-1", "iptables -I INPUT -p tcp --dport 179 -j DROP")
     await assert_healthy(cluster)
     state = (await evidence_of(cluster)).nodes["node-1"]
     assert ("bird" in state["daemons"], state["daemon_faults"]) == (False, [])
+    assert (state["blocked"], await status_on_map(cluster)) == ([], "up")
+    await sh(cluster, "node-1", "iptables -D INPUT -p tcp --dport 179 -j DROP")
     refused = await cluster.exec("node-1", "systemctl", "start", "bird")
     assert "disabled by the settings of its pod" in refused.stderr
 

@@ -17,7 +17,7 @@ from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from podwire.agents.node.control.firewall.dry_run import BlockingRule
     from podwire.agents.node.services import Services
@@ -74,12 +74,13 @@ def blocked(
     if not config.has_kubelet:
         return []
     pods = _pod_ports(kernel, version)
-    key = (kernel.generation, len(machines), tuple(node_ports), pods)
+    unused = services.faults.programs.unused
+    key = (kernel.generation, len(machines), tuple(node_ports), pods, unused)
     cached = _cache.setdefault(services, {})
     known = cached.get(version)
     if known is None or known[0] != key:
         check = _Check(config, kernel, version)
-        for need in _needs(config, kernel, machines, node_ports, version):
+        for need in _needs(config, kernel, machines, node_ports, version, unused):
             check.local(need)
         check.forwarded(pods, [*services.network_ranges, *config.pod_network.pod_cidrs])
         known = cached[version] = (key, list(check.found.values()))
@@ -87,15 +88,15 @@ def blocked(
 
 
 def bypassed_rules(
-    config: NodeConfig, kernel: Kernel, machines: Mapping[int, str]
+    config: NodeConfig, kernel: Kernel, machines: Mapping[int, str], unused: Collection[str]
 ) -> list[Blocked]:
     """Return the control traffic that would be blocked if it used the emulated network."""
     emulating = dataclasses.replace(config, emulates_control=True)
     found: list[Blocked] = []
     for version in config.families:
         check = _Check(config, kernel, version)
-        emulated = list(_needs(config, kernel, machines, (), version))
-        for need in _needs(emulating, kernel, machines, (), version):
+        emulated = list(_needs(config, kernel, machines, (), version, unused))
+        for need in _needs(emulating, kernel, machines, (), version, unused):
             # Requests to the kubelet use the host's sockets with either setting.
             if need not in emulated and need.affects != "kubelet":
                 check.local(need)
@@ -121,7 +122,9 @@ def _needs(
     machines: Mapping[int, str],
     node_ports: Sequence[tuple[str, int]],
     version: int,
+    unused: Collection[str],
 ) -> Iterator[_Need]:
+    """Yield the node's traffic; ``unused`` are the daemons that their pod does not start."""
     network, known = config.pod_network, config.topology.by_name
     others = {
         ip: name
@@ -145,7 +148,9 @@ def _needs(
         if protocol in _PROTOCOLS:
             callers = peers or {config.gateway if version == 4 else config.machine.gateway6: ""}
             yield _Need("node ports", "node-ports", protocol, port, "translated", callers)
-    for each in network.traffic():
+    # A network's first unit spreads its routes.
+    spreads_routes = not any(each in unused for each in network.units[:1])
+    for each in (each for each in network.traffic() if each.carries_pods or spreads_routes):
         if each.carries_pods or config.emulates_control or network.discovers_nodes or is_routed:
             affects = "pods" if each.carries_pods else "routes"
             # Only BGP has sessions for each IP version.
