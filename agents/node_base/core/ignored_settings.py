@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from podwire.emulator.base.setting_tables import (
     ACCEPTED,
+    UNKNOWN,
     entry_of,
     flags_of,
     ignored,
@@ -134,7 +135,12 @@ def _of_pod(system: SystemPod, pod: Object, lookup: Lookup) -> Iterator[str]:
         if container["name"] in system.skipped:
             # Those with values from the ConfigMap are judged as its keys.
             from_keys = dict.fromkeys(_keys_of_variables(system, container), ACCEPTED)
-            yield from ignored_variables(container, {**system.init_variables, **from_keys}, lookup)
+            # "kubectl set env" also gives them the first container's, which are judged there.
+            shared = (x for x in items(container, "env") if x in items(pod["containers"][0], "env"))
+            names = (each["name"] for each in shared)
+            own = [name for name in names if entry_of(system.init_variables, name) is UNKNOWN]
+            table = {**system.init_variables, **from_keys, **dict.fromkeys(own, ACCEPTED)}
+            yield from ignored_variables(container, table, lookup)
     for container in pod["containers"]:
         if container["name"] in system.idle:
             entry = system.idle[container["name"]]

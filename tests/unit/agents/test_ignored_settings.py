@@ -284,3 +284,10 @@ def test_each_ignored_plugin_of_coredns_says_what_happens_instead() -> None:
     assert not any("does not know" in each for each in found)
     (flag,) = coredns.ignored_settings(["/coredns", "-dns.port", "1053", "-p=53"], [])
     assert flag.startswith("the flag --dns.port=1053 (")
+
+
+def test_a_variable_that_all_containers_have_is_judged_once() -> None:
+    sample: dict[str, Any] = {"flags": {}, "env": {}, "data": SYSTEMS["calico"].data}
+    both = {"CALICO_IPV4POOL_CIDR": "10.50.0.0/16"}
+    assert notes("calico", {**sample, "env": both, "init": both}) == notes("calico", sample)
+    assert "CALICO_IPV4POOL_CIDR" in str(notes("calico", {**sample, "init": both}))
