@@ -18,6 +18,7 @@ pure code in a separate ``core/``:
 
 - ``cni/``, ``felix/`` and ``confd/`` run on each node.
 - ``kubecontrollers/`` copies Kubernetes' objects into the datastore, and collects garbage.
+- ``operator/`` translates an Installation, if the user installs Calico with its operator.
 - ``ctl/`` is calicoctl.
 
 The programs share the equivalent of libcalico:

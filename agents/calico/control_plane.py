@@ -126,6 +126,12 @@ class CalicoControlPlane(ControlPlaneNetwork):
         problem = annotation_problem(kind, key, value)
         return super().annotation_problem(kind, key, value) if problem is None else problem
 
+    def operator_warnings(self, obj: Object) -> tuple[str, ...]:
+        """See ``ControlPlaneNetwork.operator_warnings``."""
+        from podwire.agents.calico.operator.core.ignored import warnings
+
+        return tuple(warnings(obj))
+
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Run Calico's own controllers alongside Kubernetes'."""
         await plane.serving.wait()

@@ -22,7 +22,7 @@ from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.node.speaker import Speaker
 from podwire.agents.node.units.processes import list_process
 from podwire.agents.pod_network import LEAVE_S, Machine
-from podwire.agents.pod_network.installations import BUILT_IN, of_image
+from podwire.agents.pod_network.installations import BUILT_IN, OPERATOR_IMAGE, of_image, short_name
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.client.announcements import uses_bgp
@@ -458,6 +458,11 @@ class Services:
             return own
         if (installed := of_image(spec.image)) not in BUILT_IN:
             return None
+        if short_name(spec.image) == OPERATOR_IMAGE:
+            from podwire.agents.node.system_pods.operator import operator_image
+
+            if operator := operator_image(self.config, spec):
+                return operator
         from podwire.agents.node.system_pods.placeholders import placeholder
 
         return placeholder(self, installed, pod, spec)

@@ -60,6 +60,10 @@ class ControlPlaneNetwork:
         """
         return "it is not emulated on this pod network"
 
+    def operator_warnings(self, obj: dict[str, Any]) -> tuple[str, ...]:
+        """Return the parts without effect of an object that configures the network's operator."""
+        return ()
+
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Run until cancelled, or until there is nothing more to do."""
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -20,6 +21,7 @@ IDLE: Final = "network-idle"
 NOT_APPLIED: Final = "setting-not-applied"
 # The pods with both flannel and Calico.
 CANAL: Final = "Canal"
+OPERATOR_IMAGE: Final = "tigera/operator"
 # The last two parts of the image names in upstream's manifests → their network.
 _IMAGES: Final = {
     **{
@@ -28,6 +30,7 @@ _IMAGES: Final = {
         for name in ("flannel", "flannel-cni-plugin")
     },
     **{f"calico/{x}": "calico" for x in ("calico", "node", "cni", "kube-controllers", "typha")},
+    OPERATOR_IMAGE: "calico",
     **{f"{x}/weave-{y}": "weave" for x in ("weaveworks", "rajchaudhuri") for y in ("kube", "npc")},
 }
 # The networks whose images run as placeholders.
@@ -45,10 +48,15 @@ _KIND_OPTIONS: Final = {
 }
 
 
-def of_image(image: str) -> str:
-    """Return the network to which a container image belongs, from any registry, or ""."""
+def short_name(image: str) -> str:
+    """Return the last two parts of an image's name, which are the same in any registry."""
     *path, last = image.partition("@")[0].split("/")
-    name = "/".join((*path[-1:], last.partition(":")[0]))
+    return "/".join((*path[-1:], last.partition(":")[0]))
+
+
+def of_image(image: str) -> str:
+    """Return the network to which a container image belongs, or ""."""
+    name = short_name(image)
     return _IMAGES.get(name) or _OTHER_IMAGES.get(name, "")
 
 
@@ -63,6 +71,11 @@ class Running(NamedTuple):
 
     network: str
     system_pods: Collection[tuple[str, str]] = ()
+
+    @property
+    def has_operator(self) -> bool:
+        """Whether Calico's operator works in this cluster."""
+        return self.network == "calico" and bool(self.system_pods)
 
     def explain(self, installed: str) -> tuple[str, str]:
         """Return why a network's pods that are not system pods have no effect, and the remedy."""
@@ -85,7 +98,8 @@ class Running(NamedTuple):
     def reasons(self, daemon_set: Object) -> Iterator[Reason]:
         """Yield a reason for each network that a DaemonSet installs without effect."""
         namespace, name = namespace_of(daemon_set), name_of(daemon_set)
-        if (namespace, name) in self.system_pods:
+        is_operated = self.has_operator and (namespace, name) == (OPERATOR_NAMESPACE, "calico-node")
+        if is_operated or (namespace, name) in self.system_pods:
             return
         containers = items(daemon_set, "spec", "template", "spec", "containers")
         for installed in networks_of(str(each.get("image")) for each in containers):
@@ -93,6 +107,14 @@ class Running(NamedTuple):
             cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
             kind = NOT_APPLIED if installed == self.network else IDLE
             yield Reason(kind, cause, remedy, subject=("DaemonSet", name, namespace))
+
+    def without_operator(self, obj: Object) -> Iterator[Reason]:
+        """Yield why an Installation has no effect in a cluster that lacks ``has_operator``."""
+        if obj.get("kind") == "Installation":
+            clause, remedy = self.explain("calico")
+            cause = f"Installation {name_of(obj)} has no effect: {clause}."
+            kind = NOT_APPLIED if self.network == "calico" else IDLE
+            yield Reason(kind, cause, remedy, subject=("Installation", name_of(obj), ""))
 
 
 def without_effect(

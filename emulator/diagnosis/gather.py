@@ -36,7 +36,11 @@ from podwire.emulator.host.control.supervisor_messages import (
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.changes.reading import NO_JOURNAL, ObjectJournal, read_journal
 from podwire.emulator.kube.client import resource
-from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
+from podwire.emulator.kube.client.addon_kinds import (
+    OPERATOR_GROUP,
+    is_gateway_kind,
+    is_unenforced_policy,
+)
 from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.metallb import kinds as metallb
@@ -349,11 +353,12 @@ def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:
 
 
 async def addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
-    """Return the served kinds of Gateway API, and those of policies that are not enforced."""
+    """Return the served kinds of Gateway API, of Calico's operator, and of unenforced policies."""
     addons = []
     for served, _ in (await discover(api)).served:
         group, kind = served.group, served.kind
-        if is_gateway_kind(group, kind) or is_unenforced_policy(group, kind, own_groups):
+        is_read = group == OPERATOR_GROUP or is_gateway_kind(group, kind)
+        if is_read or is_unenforced_policy(group, kind, own_groups):
             addons.append(served)
     return addons
 

@@ -52,8 +52,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
 
 CONFIG_DIR: Final = "etc/calico/confd/config"
-# calico-node's namespace, where the Secrets of BGP passwords are.
-NAMESPACE: Final = "kube-system"
 # Files are written when nothing has changed for QUIET_S, but after MAX_UNWRITTEN_S at the latest.
 QUIET_S: Final = 0.3
 MAX_UNWRITTEN_S: Final = 5.0
@@ -74,7 +72,8 @@ class ConfdConfig:
     ``root`` is the node's root directory; ``router_id`` is calico-node's CALICO_ROUTER_ID.
     ``bfd`` enables BFD with the peers, for which Calico's resources have no field.
     ``on_missing_passwords`` receives the reason for each password that cannot be read.
-    ``version`` is the IP version of the speaker that it configures.
+    ``version`` is the IP version of the speaker that it configures.  ``namespace`` returns that of
+    calico-node, where the Secrets of BGP passwords are.
     """
 
     node_name: str
@@ -85,6 +84,7 @@ class ConfdConfig:
     bfd: BfdOptions | None = None
     on_missing_passwords: Callable[[list[str]], None] = lambda reasons: None
     version: int = 4
+    namespace: Callable[[], str] = lambda: "kube-system"
 
 
 async def run_confd(
@@ -124,7 +124,8 @@ class _Confd:
         self._client = client
         self._on_config = on_config
         self._informers: SharedInformers | None = None
-        self._secrets: Informer | None = None
+        # By namespace.
+        self._secrets: dict[str, Informer] = {}
         self._stale = asyncio.Event()
         self._pace = Pace(env.clock.monotonic, max_yield_s=MAX_YIELD_S)
         self._datastore = datastore
@@ -345,10 +346,10 @@ class _Confd:
             self._log_problems((str(error),))
             return None
 
-    async def _follow_secrets(self, group: asyncio.TaskGroup) -> Informer:
+    async def _follow_secrets(self, namespace: str, group: asyncio.TaskGroup) -> Informer:
         """Watch Secrets from now on; most clusters have no BGP passwords."""
-        secrets = self._secrets = Informer(
-            self._client, SECRETS, namespace=NAMESPACE, log=self._env.log
+        secrets = self._secrets[namespace] = Informer(
+            self._client, SECRETS, namespace=namespace, log=self._env.log
         )
         secrets.add_handler(self._changed)
         group.create_task(secrets.run(), name="confd.secrets")
@@ -361,29 +362,30 @@ class _Confd:
         if not wanted:
             self._passwords = {}
             return
-        secrets = self._secrets or await self._follow_secrets(group)
+        namespace = self._config.namespace()
+        secrets = self._secrets.get(namespace) or await self._follow_secrets(namespace, group)
         if not await wait_for_event(secrets.synced, SECRETS_WAIT_S):
             # Keep the known passwords; the informer's first change wakes this task.
-            problems.append(f"Secrets in {NAMESPACE} cannot be read yet")
+            problems.append(f"Secrets in {namespace} cannot be read yet")
             self._retry = True
             return
         # As upstream, a session whose password is missing has none.
         found = dict.fromkeys(wanted, "")
         for secret in wanted:
-            obj = secrets.lister.get(NAMESPACE, secret.name)
+            obj = secrets.lister.get(namespace, secret.name)
             if obj is None:
-                problems.append(f"no Secret {NAMESPACE}/{secret.name}; {_NO_PASSWORD}")
+                problems.append(f"no Secret {namespace}/{secret.name}; {_NO_PASSWORD}")
                 continue
             try:
                 data = (obj.get("data") or {})[secret.key]
                 found[secret] = base64.b64decode(data, validate=True).decode()
             except KeyError:
                 problems.append(
-                    f"Secret {NAMESPACE}/{secret.name} has no key {secret.key}; {_NO_PASSWORD}"
+                    f"Secret {namespace}/{secret.name} has no key {secret.key}; {_NO_PASSWORD}"
                 )
             except (binascii.Error, UnicodeDecodeError):
                 problems.append(
-                    f"Secret {NAMESPACE}/{secret.name}: {secret.key} is not text; {_NO_PASSWORD}"
+                    f"Secret {namespace}/{secret.name}: {secret.key} is not text; {_NO_PASSWORD}"
                 )
         self._passwords = found
 

@@ -39,6 +39,7 @@ from podwire.agents.calico.settings import bird_ctl
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.cni.call import current_input
+from podwire.agents.node_base.core.system_pod import SYSTEM_NAMESPACE
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import API_SERVER
@@ -328,6 +329,7 @@ class CalicoNode(NodeNetwork):
                 bfd=bfd_options(self._settings),
                 on_missing_passwords=lambda why: self._missing_passwords.update({version: why}),
                 version=version,
+                namespace=self._pod_namespace,
             )
             configure = self._birds[version].configure
             await run_confd(confd, env, self._datastore, self._client, configure, self._mirror)
@@ -351,6 +353,9 @@ class CalicoNode(NodeNetwork):
 
         own = dataclasses.replace(env, on_ready=ready)
         await self._machine.supervise(BIRD, own, run, prepare_kill)
+
+    def _pod_namespace(self) -> str:
+        return self._environment.namespace if self._environment else SYSTEM_NAMESPACE
 
     def _is_unregistered(self) -> bool:
         """Return whether Calico's Node has been deleted since the startup."""
@@ -457,7 +462,7 @@ class CalicoNode(NodeNetwork):
         if self._is_unregistered():
             from podwire.agents.calico.node.misconfigurations import unregistered
 
-            return [unregistered(self._config)]
+            return [unregistered(self._config, self._pod_namespace())]
         inspector = self._inspector
         invalid = self._invalid_settings(self._mirror.items)
         explained = [inspector.with_change(each, self._invalid_settings) for each in invalid]

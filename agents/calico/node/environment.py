@@ -19,6 +19,7 @@ from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.pool import BLOCK_SIZES, DEFAULT_BLOCK_SIZE
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.agents.calico.settings import FirstPool
+from podwire.agents.node_base.core.system_pod import SYSTEM_NAMESPACE
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
 
 BACKEND: Final = "CALICO_NETWORKING_BACKEND"
+NAMESPACE: Final = "NAMESPACE"
 NO_DEFAULT_POOLS: Final = "NO_DEFAULT_POOLS"
 # The ends of the names of a pool's variables, by the fields of an IPPool.
 POOL_FIELDS: Final = {
@@ -70,6 +72,8 @@ class Environment(NamedTuple):
     backend: str = "bird"
     felix: Mapping[str, object] = MappingProxyType({})
     ignored: tuple[str, ...] = ()
+    # That of the pod, which has the Secrets of BGP passwords.
+    namespace: str = SYSTEM_NAMESPACE
 
     @property
     def runs_bird(self) -> bool:
@@ -88,6 +92,7 @@ def _fields(version: int) -> list[str]:
 
 VARIABLES: Final = (
     BACKEND,
+    NAMESPACE,
     NO_DEFAULT_POOLS,
     *(pool_variable(version, field) for version in (4, 6) for field in _fields(version)),
     *FELIX_FIELDS,
@@ -138,7 +143,8 @@ def read_environment(env: Mapping[str, str], pod_cidrs: Iterable[Prefix]) -> Env
         # The manifests always set the MTUs, and 0 stands for no choice.
         if value != 0 or "MTU" not in field:
             felix[field] = value
-    return Environment(tuple(_read_pools(env, ranges)), backend, felix, tuple(ignored))
+    pools, namespace = tuple(_read_pools(env, ranges)), env.get(NAMESPACE) or SYSTEM_NAMESPACE
+    return Environment(pools, backend, felix, tuple(ignored), namespace)
 
 
 def _read_felix(field: str, text: str) -> object:

@@ -115,13 +115,13 @@ def misconfigurations(
             yield from _no_tunnel_across_router(config, pool, tunnel, ip)
 
 
-def unregistered(config: NodeConfig) -> Misconfiguration:
-    """Describe a node whose Calico Node is missing."""
+def unregistered(config: NodeConfig, namespace: str) -> Misconfiguration:
+    """Describe a node whose Calico Node is missing; ``namespace`` is that of calico-node."""
     name = config.kubernetes_name
     command = ["podwire", "exec", config.name, "--", "systemctl", "restart", FELIX]
     if config.system_pods:
         selectors = "-l", "k8s-app=calico-node", "--field-selector", f"spec.nodeName={name}"
-        command = ["kubectl", "-n", "kube-system", "delete", "pod", *selectors]
+        command = ["kubectl", "-n", namespace, "delete", "pod", *selectors]
     return Misconfiguration(
         "calico-node-missing",
         f"Calico's Node {name} is missing from its datastore, so the node has no BGP sessions, "

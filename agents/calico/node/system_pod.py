@@ -18,8 +18,9 @@ from podwire.agents.calico.node.environment import (
     variables_of,
 )
 from podwire.agents.calico.resources.net import bird_name
-from podwire.agents.node_base.core.system_pod import SystemContainer, SystemPod
+from podwire.agents.node_base.core.system_pod import SYSTEM_NAMESPACE, SystemContainer, SystemPod
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.wire.ipv6 import MIN_MTU
 from podwire.emulator.userland.shell.context import Command
@@ -129,7 +130,11 @@ def system_pod(settings: CalicoNetworkSettings) -> SystemPod:
         init_variables=fixed_settings.INIT_VARIABLES,
         fixed_keys=fixed_settings.KEYS,
         key_checks={fixed_settings.CNI_KEY: ignored_cni_fields},
-        companions={"calico-kube-controllers": fixed_settings.CONTROLLER_VARIABLES},
+        companions={
+            "calico-kube-controllers": fixed_settings.CONTROLLER_VARIABLES,
+            "calico-typha": {},
+        },
+        namespaces=(SYSTEM_NAMESPACE, OPERATOR_NAMESPACE),
     )
 
 

@@ -32,15 +32,17 @@ SERVED: Final = (
 )
 
 
-def definition(name: str, plural: str, *, namespaced: bool = False) -> dict[str, Any]:
+def definition(
+    name: str, plural: str, *, namespaced: bool = False, group: str = GROUP
+) -> dict[str, Any]:
     """The CustomResourceDefinition of a kind."""
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.{GROUP}"},
+        "metadata": {"name": f"{plural}.{group}"},
         "spec": {
-            "group": GROUP,
+            "group": group,
             "names": {
                 "kind": name,
                 "listKind": f"{name}List",

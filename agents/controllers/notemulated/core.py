@@ -10,7 +10,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
+from podwire.emulator.kube.client.addon_kinds import (
+    NOT_ENFORCED,
+    OPERATOR_GROUP,
+    is_unenforced_policy,
+)
 from podwire.emulator.kube.client.meta import controller_of, object_reference, uid_of
 from podwire.emulator.kube.fields.entries import REASON
 from podwire.emulator.kube.fields.gaps import find_gaps
@@ -106,6 +110,8 @@ class Features(Protocol):
 
     def annotation_problem(self, kind: str, key: str, value: str) -> str: ...
 
+    def operator_warnings(self, obj: Object) -> tuple[str, ...]: ...
+
 
 def findings(
     network: Features,
@@ -128,6 +134,10 @@ def findings(
         from podwire.emulator.kube.metallb.validation import warnings
 
         return tuple(warnings(kind, obj, has_routers=has_routers, has_ipv6=has_ipv6))
+    if group == OPERATOR_GROUP and running:
+        if running.has_operator:
+            return network.operator_warnings(obj)
+        return tuple(f"{each.cause} {each.remedy}" for each in running.without_operator(obj))
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.kube.client.addon_kinds import POLICY_GROUPS
+from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP, POLICY_GROUPS
 from podwire.emulator.kube.metallb import kinds as metallb
 from podwire.emulator.userland.ingress.core.settings import CONFIG_MAP
 
@@ -25,6 +25,7 @@ RESOURCES: Final[dict[str, tuple[str, ...]]] = {
     "discovery.k8s.io": ("endpointslices",),
     "networking.k8s.io": ("ingressclasses", "ingresses", "networkpolicies"),
     "policy": ("poddisruptionbudgets",),
+    OPERATOR_GROUP: ("*",),
     metallb.GROUP: tuple(each.plural for each in metallb.RESOURCES),
     **dict.fromkeys(POLICY_GROUPS, ("*",)),
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import functools
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,6 +16,7 @@ from podwire.agents.node.system_pods.startup import find_worker, until_settled, 
 from podwire.agents.node_base.core.ignored_settings import ignored_settings
 from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
 
 if TYPE_CHECKING:
@@ -195,6 +197,9 @@ class SystemPods:
     def _configure(self, system: SystemPod, start: Start) -> Sequence[str]:
         """Apply a pod's settings, and return those without effect."""
         self._starts[system.name], settings = start, start.settings
+        # Messages name the DaemonSet whose pod has started last.
+        system = dataclasses.replace(system, namespace=start.pod.namespace)
+        self.systems = tuple(system if x.name == system.name else x for x in self.systems)
         try:
             if system.name != KUBE_PROXY:
                 self._network.configure_container(settings.argv, settings.env)
@@ -239,7 +244,8 @@ class SystemPods:
         from podwire.agents.node.system_pods.edits import edits
         from podwire.emulator.kube.changes.received import received_journal
 
-        if start := self.last_start(system):
+        # The operator would undo any correction of its DaemonSet.
+        if (start := self.last_start(system)) and system.namespace != OPERATOR_NAMESPACE:
             yield from edits(system, start.settings, self.config_map(system), received_journal())
 
     def check(self, system: SystemPod, settings: Settings) -> Sequence[Misconfiguration]:

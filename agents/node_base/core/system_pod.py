@@ -100,12 +100,15 @@ class SystemPod:
     key_checks: Mapping[str, Callable[[str], Iterable[str]]] = field(default_factory=dict)
     idle: Table = field(default_factory=dict)
     companions: Mapping[str, Table] = field(default_factory=dict)
+    # Where else a DaemonSet of this name runs the daemons.
+    namespaces: tuple[str, ...] = ()
 
     def owns(self, pod: Mapping[str, Any]) -> bool:
         """Return whether a Pod belongs to this DaemonSet."""
         meta = pod["metadata"]
         owners = ((each["kind"], each["name"]) for each in meta.get("ownerReferences") or ())
-        return meta["namespace"] == self.namespace and ("DaemonSet", self.name) in owners
+        is_here = meta["namespace"] in (self.namespace, *self.namespaces)
+        return is_here and ("DaemonSet", self.name) in owners
 
     def restart(self) -> list[str]:
         """Return the command that makes all its pods read their settings again."""

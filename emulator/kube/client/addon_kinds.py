@@ -8,6 +8,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 GATEWAY_GROUP: Final = "gateway.networking.k8s.io"
+# The API group of Calico's operator, and the namespace in which it runs Calico.
+OPERATOR_GROUP: Final = "operator.tigera.io"
+OPERATOR_NAMESPACE: Final = "calico-system"
 # Marks the objects that Podwire has created in a real API server, or taken over there.
 BUILT_IN_LABEL: Final = "podwire.dev/built-in"
 NOT_ENFORCED: Final = "enforcement of this kind is not emulated on this pod network"

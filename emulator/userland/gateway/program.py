@@ -17,11 +17,11 @@ from podwire.emulator.userland.gateway.mirroring import Mirroring
 from podwire.emulator.userland.ingress.program import (
     DEBOUNCE_S,
     NGINX_VERSION,
-    printed_log,
     serve_and_follow,
 )
 from podwire.emulator.userland.nginx.programs import CONFIG, Master
 from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
+from podwire.emulator.userland.workloads.printed_log import printed_log
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient

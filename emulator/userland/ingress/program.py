@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import logging
 import ssl
 from typing import TYPE_CHECKING, Any, Final
 
@@ -56,6 +55,7 @@ from podwire.emulator.userland.nginx.programs import CONFIG, Master
 from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
+from podwire.emulator.userland.workloads.printed_log import printed_log
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 
 if TYPE_CHECKING:
@@ -340,18 +340,6 @@ async def serve_and_follow(
         for task in tasks:
             task.cancel()
     return code
-
-
-def printed_log(ctx: ContainerContext) -> logging.Logger:
-    """A log that goes to the container's."""
-    log = logging.Logger("ingress")
-
-    class Printed(logging.Handler):
-        def emit(self, record: logging.LogRecord) -> None:
-            ctx.print(record.getMessage())
-
-    log.addHandler(Printed(logging.WARNING))
-    return log
 
 
 async def run_controller(ctx: ContainerContext, version: str) -> int:

@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
 from podwire.emulator.diagnosis.core.model.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.diagnosis.core.routing.added_addresses import nodes_without_route
+from podwire.emulator.diagnosis.core.routing.operator import operator_notes
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.faults import BIRD
 
@@ -157,6 +158,7 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
         system_pods += node.get("system_pods", ())
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
     reasons += _overruled(system_pods)
+    reasons += operator_notes(evidence)
     of_dns = (
         each for review in evidence.dns_reviews.values() for each in review.get("ignored", ())
     )

@@ -14,7 +14,7 @@ import pytest
 
 from podwire.agents.calico.confd import daemon
 from podwire.agents.calico.confd.core import mesh
-from podwire.agents.calico.confd.daemon import CONFIG_DIR, NAMESPACE, ConfdConfig, run_confd
+from podwire.agents.calico.confd.daemon import CONFIG_DIR, ConfdConfig, run_confd
 from podwire.agents.calico.ipam.core.model import affinity_key, affinity_value, block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import read_cidr
@@ -58,7 +58,7 @@ class Running:
     def set_password(self, text: str) -> None:
         """Write the Secret as kubectl does."""
         data = {"key": base64.b64encode(text.encode()).decode()}
-        self.api.put(SECRETS, {"metadata": {"namespace": NAMESPACE, "name": "s"}, "data": data})
+        self.api.put(SECRETS, {"metadata": {"namespace": "kube-system", "name": "s"}, "data": data})
 
     def text(self, name: str) -> str:
         """A file of bird's configuration, "" while there is none."""
@@ -231,5 +231,5 @@ async def test_a_session_has_no_password_while_its_secret_is_missing(tmp_path: P
         running.set_password("first")
         await until(lambda: running.sessions() == {"Global_10_9_0_1": "first"}, "it is used")
         await until(lambda: 'password "first";' in running.text("bird.cfg"), "the file has it")
-        running.api.remove(SECRETS, NAMESPACE, "s")
+        running.api.remove(SECRETS, "kube-system", "s")
         await until(lambda: running.sessions() == {"Global_10_9_0_1": ""}, "it is forgotten")
