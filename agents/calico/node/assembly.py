@@ -378,6 +378,8 @@ class CalicoNode(NodeNetwork):
         has_changed = self._detect(self._detection)
         self._environment, self._registration.pools = environment, environment.pools
         self.unused_units = () if environment.runs_bird else (BIRD,)
+        for bird in () if environment.runs_bird else self._birds.values():
+            bird.close()
         lacks_pool = self._registration.awaits_pools and any(
             pool.cidr.version not in {each.cidr.version for each in self._stored_pools()}
             for pool in environment.pools

@@ -121,6 +121,7 @@ class NodeBird(WireSpeaker):
         """Close the listening socket if bird never ran."""
         if self._listener is not None:
             self._listener.close()
+            self._listener = None
         self._emulated.close()
 
     def _host_port(self, port: int) -> int:
