@@ -198,6 +198,7 @@ async def test_other_fields_warn_and_the_hook_uninstalls(cluster: Cluster) -> No
     await cluster.wait(f"namespace/{SYSTEM}", "delete", timeout=300)
     await cluster.wait("tigerastatus/calico", "delete")
     assert await cluster.get(POOL)
+    assert "operator has not created DaemonSet" in (await cluster.diagnose())[0].cause
 
 
 async def run_hook(cluster: Cluster) -> None:
