@@ -13,6 +13,7 @@ import podwire
 from podwire.emulator.base.behavior import behavior_of_format
 from podwire.emulator.testing.simulation.simulation import Simulation
 from tests.support.cluster.diagnosis import set_scene, sh
+from tests.support.cluster.operator_manifests import installation, operator
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -191,6 +192,24 @@ def test_a_device_that_is_not_chosen_is_harmless(
         await assert_healthy(cluster)
 
     run(file, test)
+
+
+@pytest.mark.parametrize(
+    ("version", "family", "script"), [(4, "ipv4", VPN), (6, "ipv6", VPN6)], ids=["ipv4", "ipv6"]
+)
+def test_the_operators_calico_is_cured_in_its_installation(
+    run: Run, version: int, family: str, script: str
+) -> None:
+    async def test(cluster: Cluster) -> None:
+        await cluster.apply(operator())
+        await cluster.wait("crd/installations.operator.tigera.io", "condition=Established")
+        await cluster.apply(installation())
+        await cluster.wait("tigerastatus/calico", "create")
+        await cluster.wait("tigerastatus/calico", "condition=Available", timeout=300)
+        await change(cluster, script)
+        await assert_explained_and_cured(cluster, f"nodeAddressAutodetectionV{version}")
+
+    run({**CALICO, "ipFamily": family}, test)
 
 
 def test_a_vpn_that_connects_the_nodes_carries_the_pod_network(run: Run) -> None:

@@ -31,6 +31,7 @@ _SILENT: Final = frozenset(
         *("calicoNetwork.bgp", "calicoNetwork.mtu"),
         *(f"calicoNetwork.ipPools.{each}" for each in _POOL_FIELDS),
         *(f"calicoNetwork.nodeAddressAutodetectionV4.{each}" for each in METHODS),
+        *(f"calicoNetwork.nodeAddressAutodetectionV6.{each}" for each in METHODS),
         # Images and resources do not change what the network does.
         *("registry", "imagePath", "imagePrefix", "imagePullSecrets", "componentResources"),
     )
@@ -51,8 +52,6 @@ _AS_EMULATED: Final[dict[str, tuple[object, ...]]] = {
     "calicoNetwork.kubeProxyManagement": ("Disabled",),
     "calicoNetwork.clusterRoutingMode": ("BIRD",),
     "calicoNetwork.linuxPolicySetupTimeoutSeconds": (0,),
-    "calicoNetwork.nodeAddressAutodetectionV6.firstFound": (True,),
-    "calicoNetwork.nodeAddressAutodetectionV6.kubernetes": ("NodeInternalIP",),
     "controlPlaneReplicas": (1, 2),
     "fipsMode": ("Disabled",),
     "flexVolumePath": ("None", "/usr/libexec/kubernetes/kubelet-plugins/volume/exec/"),
@@ -72,7 +71,6 @@ _INSTEAD: Final = {
     "variant": "the cluster runs open-source Calico",
     "cni": "pods use Calico's CNI plugin and its IPAM",
     "calicoNetwork.linuxDataplane": "felix writes iptables rules",
-    "calicoNetwork.nodeAddressAutodetectionV6": "each node uses its own IPv6 address",
 }
 
 

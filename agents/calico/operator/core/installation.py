@@ -29,7 +29,7 @@ MODES: Final = {
 }
 _SWITCH: Final = ("Enabled", "Disabled")
 _POOLS: Final = ("spec", "calicoNetwork", "ipPools")
-# The fields of nodeAddressAutodetectionV4, with their forms in IP_AUTODETECTION_METHOD.
+# The fields of nodeAddressAutodetectionV4 and V6, with their forms in IP_AUTODETECTION_METHOD.
 METHODS: Final = {
     "firstFound": FIRST_FOUND,
     "kubernetes": INTERNAL_IP,
@@ -46,6 +46,7 @@ class NodeSettings(NamedTuple):
     has_bgp: bool
     mtu: int
     autodetection: str
+    autodetection6: str = ""
 
 
 def completed(installation: Object, present: Sequence[Object], ranges: Sequence[Prefix]) -> Object:
@@ -148,14 +149,21 @@ def node_settings(spec: Object) -> NodeSettings:
     mtu = network.get("mtu", 0)
     if type(mtu) is not int:
         raise UsageError(f"spec.calicoNetwork.mtu must be a number, not {mtu!r}")
+    has_bgp = network["bgp"] == "Enabled"
+    return NodeSettings(has_bgp, mtu, _method(network, 4) or FIRST_FOUND, _method(network, 6))
+
+
+def _method(network: Object, version: int) -> str:
+    """Return the autodetection method of an IP version, or ""; raises UsageError."""
+    name = f"nodeAddressAutodetectionV{version}"
     methods = {
         field: form.format(",".join(map(str, value)) if isinstance(value, list) else value)
         for field, form in METHODS.items()
-        if (value := dig(network, "nodeAddressAutodetectionV4", field))
+        if (value := dig(network, name, field))
     }
     if len(methods) > 1:
         raise UsageError(
             "no more than one node address autodetection method can be specified, but "
-            f"nodeAddressAutodetectionV4 has {' and '.join(methods)}; set the others to null"
+            f"{name} has {' and '.join(methods)}; set the others to null"
         )
-    return NodeSettings(network["bgp"] == "Enabled", mtu, next(iter(methods.values()), FIRST_FOUND))
+    return next(iter(methods.values()), "")

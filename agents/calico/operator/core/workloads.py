@@ -92,6 +92,8 @@ def _calico_node(system: SystemPod, settings: NodeSettings, config: str) -> Obje
         "NO_DEFAULT_POOLS": "true",
         "IP_AUTODETECTION_METHOD": settings.autodetection,
     }
+    if settings.autodetection6:
+        own["IP6_AUTODETECTION_METHOD"] = settings.autodetection6
     kept = [x for x in container["env"] if x["name"] not in own and "POOL_" not in x["name"]]
     container["env"] = [*kept, *({"name": name, "value": value} for name, value in own.items())]
     if not settings.has_bgp:
