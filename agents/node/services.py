@@ -228,7 +228,9 @@ class Services:
             await self._run_bgp_speaker(pods)
 
     async def _run_network(self, run_network: RunNetwork) -> None:
-        if self.system_pods is not None:
+        if self.system_pods is not None and self.awaits_network:
+            name = self.config.pod_network.name
+            self._env.log.info("%s starts with its pod; the node is NotReady until then", name)
             await self.system_pods.has_network.wait()
         await run_network(self._daemon_env)
 

@@ -71,6 +71,8 @@ class Running(NamedTuple):
 
     network: str
     system_pods: Collection[tuple[str, str]] = ()
+    # If False, the user installs the network.
+    is_supplied: bool = True
 
     @property
     def has_operator(self) -> bool:
@@ -81,17 +83,26 @@ class Running(NamedTuple):
         """Return why a network's pods that are not system pods have no effect, and the remedy."""
         if installed != self.network:
             cause = f"{installed} is idle, because this cluster runs the built-in {self.network}"
+            if not self.is_supplied:
+                cause = f"{installed} is idle, because this cluster was created for {self.network}"
             if installed == CANAL:
                 equivalent = "--network flannel and networkPolicies: true in its cluster file"
                 return cause, f"For Canal's equivalent, create the cluster with {equivalent}"
             if installed not in BUILT_IN:
                 return cause, f"Podwire does not emulate {installed}; delete its manifest"
             kind = _KIND_OPTIONS.get(installed)
+            if not self.is_supplied:
+                option = "--no-install-network" if kind else "--system-pods"
+                command = f"podwire up --network {installed} {option}"
+                return cause, f"To use {installed}, replace the cluster with that of '{command}'"
             remedy = f"To use {installed}, create the cluster with --network {installed}"
             return cause, f"{remedy} --system-pods" + (f", or {kind}" if kind else "")
         cause = f"the built-in {installed} already runs and does not follow this manifest"
         if self.system_pods:
             namespace, name = [*self.system_pods][-1]
+            if not self.is_supplied:
+                cause = f"{installed} is emulated only as DaemonSet {namespace}/{name}"
+                return cause, "Delete this one, and install it with that namespace and name"
             return cause, f"To configure {installed}, edit DaemonSet {namespace}/{name}"
         return cause, f"To run {installed} in these pods, create the cluster with --system-pods"
 
@@ -117,11 +128,17 @@ class Running(NamedTuple):
             yield Reason(kind, cause, remedy, subject=("Installation", name_of(obj), ""))
 
 
+def running_of(network: str, states: Sequence[SystemPodState]) -> Running:
+    """Describe a cluster by what its nodes report."""
+    places = dict.fromkeys((each["namespace"], each["name"]) for each in states)
+    return Running(network, places, not any("manifest" in each for each in states))
+
+
 def without_effect(
     network: str, daemon_sets: Iterable[Object], states: Sequence[SystemPodState]
 ) -> Iterator[Reason]:
     """Yield the manifests, and the settings of system pods, that no daemon has applied."""
-    running = Running(network, dict.fromkeys((each["namespace"], each["name"]) for each in states))
+    running = running_of(network, states)
     for reason in (each for daemon_set in daemon_sets for each in running.reasons(daemon_set)):
         # The report of diagnose shows only the cause of a note.
         yield reason._replace(cause=f"{reason.cause} {reason.remedy}.")

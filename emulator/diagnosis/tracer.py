@@ -36,6 +36,7 @@ from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Findin
 from podwire.emulator.diagnosis.core.output.explained import explained_exchange
 from podwire.emulator.diagnosis.core.policies.ineffective import policy_notes
 from podwire.emulator.diagnosis.core.probes.suspects import suspects, unanswered_path
+from podwire.emulator.diagnosis.core.routing.missing_network import missing_network
 from podwire.emulator.diagnosis.core.routing.sandboxes import unconnected_pods
 from podwire.emulator.diagnosis.core.servers.former_hosts import why_host_is_gone
 from podwire.emulator.diagnosis.core.servers.former_listeners import why_listener_is_gone
@@ -327,7 +328,7 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         subject = Subject("Pod", target.name, target.namespace)
     else:
         return None
-    for obstacle in unconnected_pods(evidence):
+    for obstacle in (*missing_network(evidence), *unconnected_pods(evidence)):
         if (subject.namespace, subject.name) in obstacle.pods:
             return obstacle.finding
     pod = evidence.get(*subject)

@@ -201,7 +201,8 @@ class FlannelNode(NodeNetwork):
         first = json.dumps(network.configuration).encode()
         subnets = [*map(Prefix.parse_any, self.pod_subnets())]
         subnets = subnets or network.reserved_subnets(config.machine.addresses)
-        installed, usual = parse_network_config(first), Prefix.parse(network.default_pod_cidr)
+        installed = parse_network_config(first)
+        usual = Prefix.parse(network.default_pod_cidr) if config.installs_network else None
         return read_networks(data[FILE], installed, config.kubernetes_name, subnets, usual)
 
     def _read_backend(

@@ -93,7 +93,7 @@ def read_ip_masq(argv: Sequence[str], env: Mapping[str, str]) -> bool:
 
 
 def read_networks(
-    text: str, installed: NetworkConfig, node: str, subnets: Sequence[Prefix], usual: Prefix
+    text: str, installed: NetworkConfig, node: str, subnets: Sequence[Prefix], usual: Prefix | None
 ) -> tuple[Prefix, ...]:
     """Return the edited networks of a valid net-conf.json; raises ConfigError.
 
@@ -116,10 +116,13 @@ def read_networks(
                     f'{failed}: subnet "{network}" specified in the flannel net config doesn\'t '
                     f'contain "{subnet}" {field} of the "{node}" node'
                 )
-    if any(
-        each.subnet_min > each.subnet_max for each in installed.with_networks(networks).families
-    ):
-        raise ConfigError(f'{failed}: node "{node}" pod cidr not assigned')
+    for own, each in zip(ranges, installed.with_networks(networks).families, strict=True):
+        if each.subnet_min > each.subnet_max:
+            raise ConfigError(
+                f'{failed}: node "{node}" pod cidr not assigned: {each.network} has no subnet of '
+                f"the cluster's pod range; use {own} in {FILE}, or create the cluster with "
+                f"--pod-cidr {each.network}"
+            )
     return networks
 
 

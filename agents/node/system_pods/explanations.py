@@ -30,8 +30,14 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         "restart": system.restart(),
         "unapplied": [],
     }
+    if manifest := pods.manifest_of(system):
+        state["manifest"], state["is_awaited"] = manifest, not pods.has_network.is_set()
     if start is None:
-        state["create"] = create(system.daemon_set(), config.nodes[0].name)
+        state["create"] = (
+            ["kubectl", "apply", "-f", manifest]
+            if manifest
+            else create(system.daemon_set(), config.nodes[0].name)
+        )
     elif not start.error:
         state["overruled"] = [*pods.overruled(system, start.settings)]
         state["unapplied"] = unapplied(system, start.settings, pods.config_map(system))

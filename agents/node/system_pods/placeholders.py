@@ -96,4 +96,4 @@ def _has_daemon(config: NodeConfig, installed: str, pod: PodSpec, spec: Containe
 def _running(config: NodeConfig) -> Running:
     pods = system_pods(config.pod_network, config.proxy_mode, config.era)
     names = [(each.namespace, each.name) for each in pods if config.system_pods]
-    return Running(config.pod_network.name, names)
+    return Running(config.pod_network.name, names, config.installs_network)

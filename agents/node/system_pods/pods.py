@@ -126,12 +126,27 @@ class SystemPods:
         for pod in self.systems:
             units = (unit for each in pod.containers for unit in each.units)
             down = [each for each in units if each in programs.held.difference(programs.unused)]
-            if down := [each for each in down if not programs.is_crashed(each)]:
+            if (manifest := self.manifest_of(pod)) and self._is_missing(pod):
+                name = self._config.pod_network.name
+                yield f"NotReady until you install {name} (kubectl apply -f {manifest})"
+            elif down := [each for each in down if not programs.is_crashed(each)]:
                 yield (
                     f"{' and '.join(down)} {'are' if down[1:] else 'is'} not running: DaemonSet "
                     f"{pod.name} has no running container for {'them' if down[1:] else 'it'} on "
                     f"this node (kubectl -n {pod.namespace} get pods -o wide)"
                 )
+
+    def manifest_of(self, system: SystemPod) -> str:
+        """Return the URL of a DaemonSet's manifest if the user installs it, and otherwise ""."""
+        manifest = self._config.pod_network.manifest
+        is_supplied = self._config.installs_network or system.name == KUBE_PROXY
+        return "" if is_supplied or manifest is None else manifest.url
+
+    def _is_missing(self, system: SystemPod) -> bool:
+        """Whether the network has not run since the boot, and has no pod on this node."""
+        if self.has_network.is_set() or not self._has_kubelet.is_set():
+            return False
+        return find_worker(system, self._kubelet) is None
 
     def _restart_now(self, unit: str) -> None:
         """End the backoff of a container whose daemon was healed."""

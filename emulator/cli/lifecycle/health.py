@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.base.tls.failures import tls_failure_of
 from podwire.emulator.cluster.client.storage_health import RESPONSE_TIMEOUT_S, etcd_faults
 from podwire.emulator.cluster.state.contents import PKI
@@ -67,12 +68,18 @@ async def _probe_group(group: list[ComponentStatus]) -> Mapping[str, Mapping[str
     return {}
 
 
-def warn_about_nodes(nodes: list[ComponentStatus]) -> None:
-    """Print the current problems of nodes; call it outside an event loop."""
+def warn_about_nodes(nodes: list[ComponentStatus], *, are_grouped: bool = False) -> None:
+    """Print the current problems of nodes; call it outside an event loop.
+
+    If they ``are_grouped``, the nodes with the same problem share a line.
+    """
     asyncio.run(check_health(nodes))
+    names: dict[tuple[str, str], list[str]] = {}
     for node in nodes:
         for text in node.get("faults", ()):
-            print(f"warning: {node['name']}: {text}", file=sys.stderr, flush=True)
+            names.setdefault(("" if are_grouped else node["name"], text), []).append(node["name"])
+    for (_, text), affected in names.items():
+        print(f"warning: {listed(affected, 3)}: {text}", file=sys.stderr, flush=True)
 
 
 async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:

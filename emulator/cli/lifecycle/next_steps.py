@@ -20,7 +20,9 @@ def warn_about_daemons(plan: ClusterPlan, nodes: list[ComponentStatus]) -> None:
     if plan.spec.system_pods:
         from podwire.emulator.cli.lifecycle.health import warn_about_nodes
 
-        warn_about_nodes([node.copy() for node in nodes])
+        warn_about_nodes(
+            [node.copy() for node in nodes], are_grouped=not plan.spec.installs_network
+        )
 
 
 def _shape(spec: ClusterSpec) -> str:
@@ -91,6 +93,9 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         joining = how_to_join(plan.member, name)
     advice = kubectl_lookup.advice()
     kubectl = "kubectl" if advice is None else f"podwire kubectl{name}"
+    installation = ""
+    if network.manifest is not None and not plan.spec.installs_network:
+        installation = f"  {kubectl} apply -f {network.manifest.url}   # makes the nodes Ready\n"
     texts = (joining, _graph_note(plan.spec), advice, lifetime.description())
     notes = "".join(f"\n{note}\n" for note in texts if note)
     result = f"Cluster {plan.spec.name!r} is up"
@@ -100,6 +105,7 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         f"{result}: {_shape(plan.spec)} in {took_s:.2f} s.\n\n"
         f'  eval "$(podwire env{name})"\n'
         f"  {kubectl} get nodes -o wide\n"
+        f"{installation}"
         f"  {kubectl} create deployment web --image=nginx --replicas=3\n"
         f"  {kubectl} expose deployment web --port=80 --type=NodePort\n"
         f"{on_node}"

@@ -46,6 +46,7 @@ _FIELDS: Final = {
     "zones": "zones",
     "ip_family": "ipFamily",
     "dns": "dns",
+    "install_network": "installNetwork",
 }
 _NETWORK_FIELDS: Final = {"network": "type", "pod_cidr": "podCIDR"}
 

@@ -9,7 +9,7 @@ import asyncio
 import dataclasses
 import functools
 import gc
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.metallb.core import account as speaker
 from podwire.emulator.base.errors import UsageError
@@ -31,15 +31,17 @@ from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
     from podwire.agents.apiserver.journal.core.log import Journal
     from podwire.agents.node_base.core.system_pod import SystemPod
+    from podwire.agents.pod_network import ControlPlaneNetwork
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
 
+    Definitions = tuple[Mapping[str, Any], ...]
     # Adds the dashboard's data sources for a named cluster; they are in a higher layer.
     Dashboard = Callable[[ApiServerConfig, str], ApiServerConfig]
 
@@ -132,14 +134,11 @@ def controlplane_config(
     from podwire.emulator.cluster.components.first_objects import first_objects
 
     network, system_pods = plan.spec.network.control_plane(), _system_pods(plan)
-    definitions, default_definitions = network.definitions, network.default_definitions
+    places = [(each.namespace, each.name) for each in system_pods]
+    definitions, default_definitions = _first_definitions(plan, network)
     supplied, awaited = system_pods, None
     if not plan.spec.installs_network:
         supplied, awaited = system_pods[:-1], system_pods[-1]
-        definitions = ()
-        default_definitions = tuple(
-            x for x in default_definitions if x["spec"]["group"] not in network.storage_roots
-        )
     front = credentials.front_proxy
     has_routers = any(not machine.has_kubelet for machine in plan.spec.machines)
     accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
@@ -178,7 +177,7 @@ def controlplane_config(
             }.union(alias_groups(network.storage_roots)),
             has_routers=has_routers,
             has_ipv6=6 in plan.spec.families,
-            running=Running(plan.spec.network.name, [(x.namespace, x.name) for x in system_pods]),
+            running=Running(plan.spec.network.name, places, plan.spec.installs_network),
         ),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
@@ -208,6 +207,19 @@ def controlplane_config(
         topology=lambda: plan.topology,
         awaited_pod=awaited,
     )
+
+
+def _first_definitions(
+    plan: ClusterPlan, network: ControlPlaneNetwork
+) -> tuple[Definitions, Definitions]:
+    """Return the network's definitions that are stored at the start, and those only served."""
+    if plan.spec.installs_network:
+        return network.definitions, network.default_definitions
+    known = (*network.definitions, *network.default_definitions)
+    own = tuple(each for each in known if each["spec"]["group"] in network.storage_roots)
+    # The real API server must know the network's groups as aggregated before it sees a definition,
+    # and cannot serve the others without storing them.  The network's controllers watch those.
+    return (), own if plan.spec.kubernetes else tuple(each for each in known if each not in own)
 
 
 def _users_by_token(plan: ClusterPlan, credentials: Credentials) -> dict[str, UserInfo]:

@@ -25,7 +25,7 @@ from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node_base.core.system_pod import SystemPod
@@ -140,7 +140,10 @@ def controllers_config(
 
 
 async def run_network(
-    config: ControlPlaneConfig, plane: ControlPlane, daemon_env: DaemonEnv
+    config: ControlPlaneConfig,
+    plane: ControlPlane,
+    daemon_env: DaemonEnv,
+    after_installation: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """Run the pod network's part of the control plane, once the network is installed."""
     if config.awaited_pod is None:
@@ -151,6 +154,8 @@ async def run_network(
     for name in config.network.controllers:
         daemon_env(name).ready(f"{name} is waiting for the installation of the network")
     await until_created(config.awaited_pod, plane)
+    if after_installation is not None:
+        await after_installation()
     await config.network.run(
         plane, lambda name: dataclasses.replace(daemon_env(name), on_ready=lambda info: None)
     )

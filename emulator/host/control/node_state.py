@@ -383,6 +383,10 @@ class SystemPodState(TypedDict):
     failure: NotRequired[Reason]
     # Only without a pod on this node: the command that installs the DaemonSet.
     create: NotRequired[list[str]]
+    # Only if the user installs it: the URL of upstream's manifest, and whether none of its pods has
+    # run since the node booted.
+    manifest: NotRequired[str]
+    is_awaited: NotRequired[bool]
 
 
 class SharedSettings(TypedDict):

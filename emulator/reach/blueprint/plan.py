@@ -7,6 +7,7 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.meta import (
     key_of,
 )
@@ -83,6 +84,11 @@ def plan(
     With ``is_interactive``, a user will work in the cluster.  The pods then also serve Services
     that are not in the input, and a dump's Ingresses and load balancers serve requests.
     """
+    if (cluster_file or {}).get("installNetwork") is False:
+        raise UsageError(
+            "installNetwork: the workloads of these manifests need a pod network from the start; "
+            "remove installNetwork: false (--no-install-network)"
+        )
     differences = Differences()
     has_entrances = is_interactive and inputs.is_dump
     layout = lay_out(inputs, cluster_file or {}, differences, has_entrances=has_entrances)

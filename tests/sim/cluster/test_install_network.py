@@ -8,26 +8,37 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.kube.client.resource import PODS
-from tests.support.cluster.network_manifests import MANIFESTS
+from podwire.emulator.kube.client.resource import (
+    CONFIGMAPS,
+    DAEMONSETS,
+    DEFINITIONS,
+    NAMESPACES,
+    PODS,
+)
+from tests.support.cluster.network_manifests import MANIFESTS, calico, flannel
 
 if TYPE_CHECKING:
-    from podwire import Cluster
+    from podwire import Cluster, Finding
 
 pytestmark = pytest.mark.slow
 
 RANGES = {"flannel": "10.244.0.0/16", "calico": "192.168.0.0/16"}
+# Longer than a pod may be unready without an explanation.
+A_WHILE_S = 30
 
 
-def cluster_of(network: str, **options: Any) -> pytest.MarkDecorator:
-    return pytest.mark.podwire(
-        time="virtual", nodes=2, network=network, install_network=False, rbac=True, **options
-    )
+def cluster_of(network: str, **fields: Any) -> pytest.MarkDecorator:
+    file = {"network": {"type": network, **fields}, "installNetwork": False}
+    return pytest.mark.podwire(file=file, time="virtual", nodes=2, rbac=True)
 
 
 each_network = pytest.mark.parametrize(
     "network", [pytest.param(name, marks=cluster_of(name)) for name in MANIFESTS]
 )
+
+
+async def sh(cluster: Cluster, script: str) -> str:
+    return (await cluster.exec("node-1", "sh", "-c", script)).stdout
 
 
 async def readiness(cluster: Cluster, node: str = "node-1") -> dict[str, str]:
@@ -40,27 +51,116 @@ async def dns_pods(cluster: Cluster) -> list[Any]:
     return found.items
 
 
-async def dns_addresses(cluster: Cluster) -> list[str]:
-    await cluster.wait("deployment/coredns", namespace="kube-system")
-    return [pod["status"]["podIP"] for pod in await dns_pods(cluster)]
+async def check_works(cluster: Cluster, pod_range: str) -> None:
+    """Every node is ready and reaches cluster DNS, whose pods are in the range."""
+    await asyncio.sleep(A_WHILE_S)
+    # BGP's timers and the kubelet's backoff may take longer.
+    async with asyncio.timeout(300):
+        while await cluster.diagnose(notes=True):
+            await asyncio.sleep(A_WHILE_S)
+    addresses = [pod["status"]["podIP"] for pod in await dns_pods(cluster)]
+    assert [ip_address(each) in ip_network(pod_range) for each in addresses] == [True, True]
+    for node in cluster.nodes:
+        assert (await readiness(cluster, node))["status"] == "True"
+        for address in addresses:
+            assert (await cluster.exec(node, "ping", "-c1", address)).exit_code == 0
+
+
+async def only_finding(cluster: Cluster) -> Finding:
+    await asyncio.sleep(A_WHILE_S)
+    (finding,) = await cluster.diagnose()
+    return finding
 
 
 @each_network
-async def test_nodes_are_not_ready_until_the_manifest_is_applied(
+async def test_nothing_of_the_network_exists_until_its_manifest_is_applied(
     podwire_cluster: Cluster, network: str
 ) -> None:
     cluster = podwire_cluster
-    before = await readiness(cluster)
-    assert (before["status"], before["reason"]) == ("False", "KubeletNotReady")
-    assert before["message"].endswith("Network plugin returns error: cni plugin not initialized")
-    await asyncio.sleep(5)
+    finding = await only_finding(cluster)
+    assert finding.kind == "network-not-installed"
+    assert "kubectl apply -f https://" in finding.remedy
+    assert network in finding.remedy
+    assert await cluster.diagnose(notes=True) == [finding]
+
+    ready = await readiness(cluster)
+    assert (ready["status"], ready["reason"]) == ("False", "KubeletNotReady")
+    assert ready["message"].endswith("Network plugin returns error: cni plugin not initialized")
     assert [pod["status"]["phase"] for pod in await dns_pods(cluster)] == ["Pending"] * 2
+    for resource in (CONFIGMAPS, DAEMONSETS, DEFINITIONS, NAMESPACES):
+        found = (await cluster._api.client.list(resource)).items
+        assert [each for each in found if network in each["metadata"]["name"]] == []
+    devices = await sh(cluster, "ip -br link")
+    assert [line.split()[0] for line in devices.splitlines()] == ["lo", "eth0"]
+    assert await sh(cluster, "find /etc/cni /etc/calico /run /var/lib/calico -type f") == ""
 
     await cluster.apply(MANIFESTS[network]())
+    await check_works(cluster, RANGES[network])
+    assert network in await sh(cluster, "ls /etc/cni/net.d")
 
-    for node in cluster.nodes:
-        await cluster.wait(f"node/{node}")
-    for address in await dns_addresses(cluster):
-        assert ip_address(address) in ip_network(RANGES[network])
-        for node in cluster.nodes:
-            assert (await cluster.exec(node, "ping", "-c1", address)).exit_code == 0
+
+@each_network
+async def test_restarts_and_new_nodes_keep_the_state_of_the_installation(
+    podwire_cluster: Cluster, network: str
+) -> None:
+    cluster = podwire_cluster
+
+    async def restart_and_grow() -> str:
+        for machine in ("node-1", "controlplane"):
+            async with cluster.poweroff(machine):
+                pass
+        return await cluster.add_node()
+
+    added = await restart_and_grow()
+    assert (await only_finding(cluster)).kind == "network-not-installed"
+    for node in ("node-1", added):
+        assert (await readiness(cluster, node))["status"] == "False"
+
+    await cluster.apply(MANIFESTS[network]())
+    await check_works(cluster, RANGES[network])
+    added = await restart_and_grow()
+    assert (await readiness(cluster, added))["status"] == "True"
+    await check_works(cluster, RANGES[network])
+
+
+@each_network
+async def test_the_other_networks_manifest_names_the_command_for_a_new_cluster(
+    podwire_cluster: Cluster, network: str
+) -> None:
+    cluster, (other,) = podwire_cluster, MANIFESTS.keys() - {network}
+    command = f"podwire up --network {other} --no-install-network"
+    with pytest.warns(UserWarning, match=command):
+        await cluster.apply(MANIFESTS[other]())
+    finding = await only_finding(cluster)
+    assert (finding.kind, command in finding.cause) == ("network-not-installed", True)
+    assert (await readiness(cluster))["status"] == "False"
+
+
+@cluster_of("flannel")
+async def test_a_manifest_in_another_namespace_is_explained(podwire_cluster: Cluster) -> None:
+    place = "only as DaemonSet kube-flannel/kube-flannel-ds"
+    with pytest.warns(UserWarning, match=place):
+        await podwire_cluster.apply(flannel(namespace="network"))
+    assert place in (await only_finding(podwire_cluster)).cause
+
+
+@cluster_of("flannel", podCIDR="10.2.0.0/16")
+async def test_flannel_starts_only_with_the_range_of_the_cluster(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(flannel())
+    await asyncio.sleep(A_WHILE_S)
+    advice = "use 10.2.0.0/16 in net-conf.json, or create the cluster with --pod-cidr 10.244.0.0/16"
+    assert [advice in each.cause for each in await cluster.diagnose()] == [True, True]
+    assert (await readiness(cluster))["status"] == "False"
+
+    await cluster.apply(flannel("10.2.0.0/16", "host-gw"))
+    await check_works(cluster, "10.2.0.0/16")
+    assert "flannel.1" not in await sh(cluster, "ip link")
+
+
+@cluster_of("calico")
+async def test_calico_takes_any_range_from_its_manifest(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(calico(CALICO_IPV4POOL_CIDR="10.48.0.0/16"))
+    await check_works(cluster, "10.48.0.0/16")
+    assert (await cluster.get("ippool/default-ipv4-ippool"))["spec"]["cidr"] == "10.48.0.0/16"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from tests.support.harness import Podwire, wait_for
+
 Object = dict[str, Any]
 
 
@@ -71,3 +73,23 @@ def calico(**variables: str) -> list[Object]:
 
 
 MANIFESTS = {"flannel": flannel, "calico": calico}
+
+
+def conditions(podwire: Podwire) -> list[str]:
+    """Return the status of each node's condition Ready."""
+    path = 'jsonpath={.items[*].status.conditions[?(@.type=="Ready")].status}'
+    return podwire.kubectl("get", "nodes", "-o", path).out.split()
+
+
+def check_installation(podwire: Podwire, network: str) -> None:
+    """Install the network of a cluster with two nodes, and check that this makes it work."""
+    assert conditions(podwire) == ["False", "False"]
+    manifest = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[network]()}
+    podwire.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
+    wait_for("the nodes are ready", lambda: conditions(podwire) == ["True", "True"])
+    query = ("dig", "+short", "+time=1", "@10.3.0.10", "kubernetes.default.svc.cluster.local")
+    for node in ("node-0", "node-1"):
+        wait_for(
+            f"{node} reaches cluster DNS",
+            lambda node=node: podwire.node(node, *query, check=False).out == "10.3.0.1\n",
+        )

@@ -125,7 +125,9 @@ class _Start:
 
     async def run(self, listeners: Listeners) -> None:
         extensions = self._start_servers(listeners)
-        network = run_network(self._config, self._plane, self._readiness.env_of)
+        network = run_network(
+            self._config, self._plane, self._readiness.env_of, self._complete_kinds
+        )
         self._group.create_task(network, name="controlplane.network")
         for name in self._config.controller_names:
             await asyncio.sleep(0)  # the servers run between the imports
@@ -185,6 +187,16 @@ class _Start:
             if (each["spec"]["group"] in api.storage_roots) == aggregated
         ]
         await bootstrap.until_defined(self._client, wanted, self._on_step, self._env.log)
+
+    async def _complete_kinds(self) -> None:
+        """Define the kinds that the network's controllers watch, unless the user's manifest has."""
+        network = self._config.network
+        wanted = [
+            each
+            for each in network.default_definitions
+            if each["spec"]["group"] not in network.storage_roots
+        ]
+        await bootstrap.until_defined(self._client, wanted, lambda step: None, self._env.log)
 
     async def _write(
         self, what: str, write: Callable[[RestClient, ApiServerConfig], Awaitable[None]]

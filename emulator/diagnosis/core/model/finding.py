@@ -31,6 +31,7 @@ class FindingKind(StrEnum):
     DAEMON_HUNG = "daemon-hung"  # A daemon hangs.
     DAEMON_SLOW = "daemon-slow"  # A daemon is slow.
     DAEMON_NO_POD = "daemon-no-pod"  # A daemon's DaemonSet has no pod on a node.
+    NETWORK_NOT_INSTALLED = "network-not-installed"  # The pod network has yet to be installed.
     NODE_UNREGISTERED = "node-unregistered"  # A running node has no Node object.
     SESSION_DOWN = "session-down"  # A session with a peer or server is down.
     CLUSTER_SPLIT = "cluster-split"  # Running nodes are not in each other's gossip member lists.

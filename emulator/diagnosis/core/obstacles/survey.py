@@ -29,6 +29,7 @@ from podwire.emulator.diagnosis.core.routing import (
     settings,
     subnets,
 )
+from podwire.emulator.diagnosis.core.routing.missing_network import missing_network
 from podwire.emulator.diagnosis.core.services.addresses import is_within
 
 if TYPE_CHECKING:
@@ -88,6 +89,7 @@ def _direct_faults(evidence: Evidence) -> list[Obstacle]:
     roots += links.failed_links(evidence, frozenset(failed_machines))
     roots += firewalls.blocking_firewalls(evidence)
     roots += control_plane.failed_programs(evidence)
+    roots += missing_network(evidence)
     roots += daemons.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
     roots += settings.disagreements(evidence)

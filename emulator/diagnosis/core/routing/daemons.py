@@ -16,6 +16,10 @@ from podwire.emulator.diagnosis.core.model.obstacle import (
     on_node,
 )
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.routing.missing_network import (
+    awaited_pods,
+    pods_without_network,
+)
 from podwire.emulator.diagnosis.core.routing.registrations import how_to_register, is_unregistered
 from podwire.emulator.diagnosis.core.views.places import is_router
 from podwire.emulator.host.control.reasons import Reason
@@ -59,11 +63,14 @@ class _Fault(NamedTuple):
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; machines with the same fault share an obstacle."""
     names_by_fault: dict[_Fault, list[str]] = {}
+    awaited = awaited_pods(evidence)
     for name, node in evidence.nodes.items():
         if name in evidence.starting:
             continue
+        not_installed = awaited[name]["daemons"] if name in awaited else ()
         for report in node["daemon_faults"]:
-            names_by_fault.setdefault(_fault_of(evidence, name, report), []).append(name)
+            if report["daemon"] not in not_installed:
+                names_by_fault.setdefault(_fault_of(evidence, name, report), []).append(name)
     for fault, names in names_by_fault.items():
         yield _obstacle(evidence, fault, names)
 
@@ -140,10 +147,12 @@ def _explained_pods(
     if fault.state == "no-pod" and not fault.setting:
         # The pod's own problem, such as its image, is the cause, and needs its own finding.
         return frozenset()
-    pods = set()
+    pods: set[tuple[str, str]] = set()
     for name in names:
         if system_pod := _system_pod(evidence, name, fault.daemon):
             pods.add((system_pod["namespace"], system_pod["pod"]))
+            if system_pod.get("is_awaited"):
+                pods |= pods_without_network(evidence)
     return frozenset(pods)
 
 
