@@ -130,6 +130,10 @@ async def test_later_edits_apply_while_the_operator_runs(cluster: Cluster) -> No
     assert (await cluster.get(POOL))["spec"]["vxlanMode"] == "Always"
     assert (await cluster.get("ippool/10.99.0.0-16"))["spec"]["nodeSelector"] == "!all()"
 
+    changes = str(await cluster.changes())
+    assert "Installation default" in changes
+    assert "IPPool" not in changes
+
     await edit("nodeAddressAutodetectionV4", {"interface": "("})
     assert "container: calico-node" in await settled(cluster, "Degraded")
     await edit("nodeAddressAutodetectionV4", {"interface": "eth0"})

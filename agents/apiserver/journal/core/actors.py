@@ -22,7 +22,7 @@ CONTROL_PLANE_AGENT: Final = "podwire/control-plane"
 _OWN_PROGRAMS: Final = frozenset((
     "calico-kube-controllers", "calico-node", "gateway-proxy", "kube-apiserver",
     "kube-controller-manager", "kube-proxy", "kube-scheduler", "kubelet", "metallb-controller",
-    "metallb-speaker", "nginx-ingress-controller", "speaker", "weave-kube-utils",
+    "metallb-speaker", "nginx-ingress-controller", "speaker", "tigera-operator", "weave-kube-utils",
 ))  # fmt: skip
 _USERS_TOOLS: Final = frozenset(("kubectl", "calicoctl", "Helm", "curl"))
 _COMPONENT_PREFIXES: Final = ("system:node", "system:kube-", API_SERVER)

@@ -125,6 +125,8 @@ def test_a_restart_survives_the_undoing_of_edits() -> None:
         template = {"metadata": {"annotations": annotations}, "spec": pod}
         return {"metadata": {}, "spec": {"template": template}}
 
+    bare = {"metadata": {}, "spec": {"template": {"metadata": {}}}}
+    assert restored(bare, workload({})) == workload({})
     found = workload({"nodeSelector": {"a": "b"}}, restartedAt="now", config="old")
     assert restored(found, workload({}, config="new")) == workload(
         {}, restartedAt="now", config="new"
