@@ -16,6 +16,7 @@ from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
     DEFINITIONS,
     NAMESPACES,
+    PODS,
     SERVICEACCOUNTS,
 )
 
@@ -94,6 +95,23 @@ async def test_each_object_can_be_created_once(podwire_cluster: Cluster) -> None
     assert "command" not in await container(cluster)
     assert await cluster.get("ippool/default-ipv4-ippool") == pool
     await assert_exists(cluster, CONFIGMAPS, manifest(CONFIGMAPS, "kube-proxy"))
+
+
+@cluster_of(rbac=True)
+async def test_pods_are_annotated_with_upstreams_permissions(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    rules = [
+        {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list", "watch"]},
+        {"apiGroups": [""], "resources": ["pods/status"], "verbs": ["patch"]},
+    ]
+    await cluster.apply(manifest(CLUSTERROLES, "calico-node", rules=rules))
+    await cluster.apply(
+        manifest(PODS, "web", spec={"containers": [{"name": "a", "image": "nginx"}]})
+    )
+    await cluster.wait("pod/web", namespace=SYSTEM)
+    pod = await cluster.get("pod/web", namespace=SYSTEM)
+    address = pod["metadata"]["annotations"]["cni.projectcalico.org/podIP"]
+    assert address == f"{pod['status']['podIP']}/32"
 
 
 @cluster_of("flannel")
