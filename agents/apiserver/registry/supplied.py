@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 # The product in Helm's User-Agent.
 HELM: Final = "Helm"
-# The values of kubectl's header Kubectl-Command with which it reads an object in order to apply.
-_APPLYING: Final = ("kubectl apply", "kubectl diff")
+# A value of the header Kubectl-Command.
+_APPLY: Final = "kubectl apply"
 # What users edit in the kinds that have no generation.
 _CONTENT: Final = ("data", "rules", "subjects")
 
@@ -74,7 +74,7 @@ def as_shown(supplied: Object, program: str, command: str) -> Object | None:
     """
     if program == HELM:
         return None
-    if command not in _APPLYING:
+    if command != _APPLY:
         return supplied
     metadata = supplied["metadata"]
     annotations = {**(metadata.get("annotations") or {}), LAST_APPLIED: ""}
@@ -83,7 +83,7 @@ def as_shown(supplied: Object, program: str, command: str) -> Object | None:
 
 def applied_manifest(patch: bytes, command: str) -> Object | None:
     """Return what client-side apply would have created instead of a patch; None for others."""
-    if command and command not in _APPLYING:
+    if command not in ("", _APPLY):
         return None
     try:
         text = dig(json.loads(patch), "metadata", "annotations", LAST_APPLIED)
