@@ -96,6 +96,6 @@ def test_built_in_walkthroughs_are_listed_first_and_documented(
 ) -> None:
     assert main(["learn"]) == 0
     listed = [line.split()[0] for line in capsys.readouterr().out.split("\n") if line[:1] == " "]
-    assert listed == ["flannel-tour", "calico-tour", *catalog.NAMES]
+    assert listed == ["flannel-tour", "calico-tour", "install", *catalog.NAMES]
     for name in catalog.WALKTHROUGHS:
         assert f"| `{name}` | {parse(catalog.read_source(name), name).title} |" in PAGE.read_text()
