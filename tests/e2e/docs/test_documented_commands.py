@@ -69,6 +69,7 @@ class Shell:
         self.podwire = podwire or Podwire(home, "podwire")
         self.podwire.env.pop("KUBECONFIG", None)
         self.functions = ""
+        self.directory = ROOT
         self._variables = home / "variables"
 
     def type(self, command: str) -> Done:
@@ -78,7 +79,8 @@ class Shell:
         script = (
             f'exec 2>&1; cd "$1"\n{self.functions}\n{command}\ncode=$?; env -0 > "$2"; exit $code'
         )
-        argv = ["bash", "-o", "pipefail", "-c", script, "bash", str(ROOT), str(self._variables)]
+        paths = (str(self.directory), str(self._variables))
+        argv = ["bash", "-o", "pipefail", "-c", script, "bash", *paths]
         done = self.podwire.run(argv, check=False)
         entries = os.fsdecode(self._variables.read_bytes()).split("\0")[:-1]
         self.podwire.env = dict(entry.split("=", 1) for entry in entries)
