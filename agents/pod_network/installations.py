@@ -5,6 +5,7 @@ The API server's warning, the Event of a placeholder and the note of diagnosis s
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.host.control.reasons import Reason
@@ -143,8 +144,9 @@ def without_effect(
         # The report of diagnose shows only the cause of a note.
         yield reason._replace(cause=f"{reason.cause} {reason.remedy}.")
     for each in (each for each in states if each["unapplied"]):
-        cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
         remedy = "To apply the change, restart them"
+        cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
+        cause += f" {remedy}: {shlex.join(each['restart'])}"
         subject = "DaemonSet", each["name"], each["namespace"]
         yield Reason(NOT_APPLIED, cause, remedy, [each["restart"]], subject=subject)
     ignored = ((x["namespace"], x["name"], text) for x in states for text in x.get("ignored", ()))

@@ -13,8 +13,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.agents.pod_network.config_maps import differences, parsed, shown
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.changes import trials
@@ -70,18 +69,6 @@ def edits(
     yield from _of_container(system, settings, system.containers[0].spec(), _RESTORE)
 
 
-def unapplied(system: SystemPod, settings: Settings, current: Mapping[str, str]) -> list[str]:
-    """Name the fields in which the ConfigMap differs from the one that a container has read."""
-    return [
-        f"{'.'.join(path)} is {_shown(now)} in {_place(system, key)}, but was {_shown(then)}"
-        for key in system.read_keys
-        if current.get(key) != settings.data.get(key)
-        for path, now, then in _differences(
-            _parsed(current.get(key)), _parsed(settings.data.get(key))
-        )
-    ]
-
-
 def _place(system: SystemPod, key: str) -> str:
     return f"{key} of ConfigMap {system.namespace}/{system.config_map}"
 
@@ -108,11 +95,11 @@ def _of_config_map(
         first, text = earlier.get(key), settings.data.get(key)
         if first is None or text == first:
             continue
-        used, installed, now = _parsed(text), _parsed(first), _parsed(current.get(key))
-        differences = [*_differences(used, installed)] if used else []
-        settled = [f"{'.'.join(path)}: {_shown(value)}" for path, value, _ in differences]
-        for (path, value, default), setting in zip(differences, settled, strict=True):
-            is_current = (path, value, default) in _differences(now, installed)
+        used, installed, now = parsed(text), parsed(first), parsed(current.get(key))
+        fields = [*differences(used, installed)] if used else []
+        settled = [f"{'.'.join(path)}: {shown(value)}" for path, value, _ in fields]
+        for (path, value, default), setting in zip(fields, settled, strict=True):
+            is_current = (path, value, default) in differences(now, installed)
             repaired = _text(_with(now, path, default), first) if is_current else None
             yield edit(key, setting, _text(_with(used, path, default), first), repaired)
         whole = ", ".join(settled) or "no valid settings"
@@ -159,25 +146,6 @@ def _patch(system: SystemPod, target: str, body: Object) -> list[str]:
     return ["kubectl", "-n", system.namespace, "patch", target, "-p", text]
 
 
-def _parsed(text: str | None) -> Object:
-    """Return the mapping in a file; it is empty if the file is not one."""
-    try:
-        document = next(iter(load_yaml(text or "")), None)
-    except UsageError:
-        return {}
-    return document if isinstance(document, dict) else {}
-
-
-def _differences(one: Object, other: Object) -> Iterator[tuple[tuple[str, ...], Any, Any]]:
-    """Yield the path and both values of each field that differs; None stands for a missing one."""
-    for key in {**one, **other}:
-        this, that = one.get(key), other.get(key)
-        if isinstance(this, dict) and isinstance(that, dict):
-            yield from (((str(key), *path), *values) for path, *values in _differences(this, that))
-        elif this != that:
-            yield (str(key),), this, that
-
-
 def _with(document: Object, path: Sequence[str], value: Any) -> Object:
     inner = _with(document[path[0]], path[1:], value) if path[1:] else value
     changed = {**document, path[0]: inner}
@@ -186,12 +154,8 @@ def _with(document: Object, path: Sequence[str], value: Any) -> Object:
 
 def _text(document: Object, installed: str) -> str:
     """Write a document in the format of the installed file."""
-    if not any(_differences(document, _parsed(installed))):
+    if not any(differences(document, parsed(installed))):
         return installed
     if installed.startswith("{"):
         return json.dumps(document, indent=2, default=str) + "\n"
     return write_yaml(document)
-
-
-def _shown(value: Any) -> str:
-    return "unset" if value is None else json.dumps(value, ensure_ascii=False, default=str)

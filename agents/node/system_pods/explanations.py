@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.system_pods.edits import unapplied
+from podwire.agents.pod_network.config_maps import unapplied
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.counterfactuals import create
@@ -40,7 +40,10 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         )
     elif not start.error:
         state["overruled"] = [*pods.overruled(system, start.settings)]
-        state["unapplied"] = unapplied(system, start.settings, pods.config_map(system))
+        if pods.reads_config_map(system):
+            name = state["config_map"] = system.config_map
+            read = state["read"] = {key: start.settings.data.get(key) for key in system.read_keys}
+            state["unapplied"] = [*unapplied(system.namespace, name, read, pods.config_map(system))]
         state["ignored"] = [x for own in system.containers for x in pods.ignored.get(own.name, ())]
     else:
         logs = ["kubectl", "-n", system.namespace, "logs", start.pod.name]

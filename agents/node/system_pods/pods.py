@@ -249,6 +249,11 @@ class SystemPods:
         worker = start and self._kubelet.workers.get(f"{start.pod.namespace}/{start.pod.name}")
         return start if worker else None
 
+    def reads_config_map(self, system: SystemPod) -> bool:
+        """Whether a pod that has started refers to the DaemonSet's usual ConfigMap."""
+        pod = self._starts[system.name].pod
+        return self._kubelet.content.config_map(pod, system.config_map) is not None
+
     def config_map(self, system: SystemPod) -> Mapping[str, str]:
         """Return the ConfigMap of a pod that has started, as the kubelet last read it."""
         start = self._starts[system.name]

@@ -373,8 +373,12 @@ class SystemPodState(TypedDict):
     pod: str
     # The command that restarts its pods.
     restart: list[str]
-    # A clause for each field of its ConfigMap that has changed since the pod started.
+    # A clause for each field of its ConfigMap that has changed since the pod started, as far as the
+    # kubelet knows: it reads volumes again once a minute, and variables only for a restart.
     unapplied: list[str]
+    # That ConfigMap's name, and the keys as the pod has read them; nodes before 0.7.0 omit both.
+    config_map: NotRequired[str]
+    read: NotRequired[dict[str, str | None]]
     # Each setting of the pod without effect, with what happens instead; nodes before 0.7.0 omit it.
     ignored: NotRequired[list[str]]
     # The settings that the cluster's state keeps from applying, each with what to do.

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 import podwire
-from podwire.agents.kubelet.daemon import VOLUMES_PERIOD_S
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import set_scene, sh
 
@@ -405,17 +404,36 @@ def test_causes_name_the_setting_and_remedies_undo_it(tmp_path: Path, name: str)
     podwire.run(main, time="virtual")
 
 
-@pytest.mark.podwire(time="virtual", nodes=1, system_pods=True, dns=False)
-async def test_a_change_that_a_pod_has_not_read_is_a_note(podwire_cluster: Cluster) -> None:
-    cluster = podwire_cluster
-    await sh(cluster, "node-0", edit_config("kube-system", "kube-proxy", "s/min: null/min: 9/"))
-    await asyncio.sleep(VOLUMES_PERIOD_S + 1)
-    (note,) = await cluster.diagnose(notes=True)
-    assert note.is_note
-    assert note.cause.startswith("conntrack.min is 9 in config.conf of ConfigMap kube-system/")
-    await paste(cluster, note.remedy)
-    await asyncio.sleep(SETTLE_S)
-    assert await cluster.diagnose(notes=True) == []
+@pytest.mark.parametrize(
+    ("network", "edit", "field"),
+    [
+        ("flannel", ("kube-system", "kube-proxy", "s/min: null/min: 9/"), "conntrack.min is 9 in"),
+        (
+            "flannel",
+            ("kube-flannel", "kube-flannel-cfg", "s/vxlan/host-gw/"),
+            'Backend.Type is "host-gw" in net-conf.json of',
+        ),
+        ("calico", ("kube-system", "calico-config", 's/"0"/"1400"/'), 'veth_mtu is "1400" in'),
+    ],
+)
+def test_a_change_that_a_pod_has_not_read_is_a_note(
+    network: str, edit: tuple[str, str, str], field: str
+) -> None:
+    async def main() -> None:
+        async with podwire.Cluster(
+            time="virtual", nodes=2, network=network, system_pods=True, dns=False
+        ) as cluster:
+            await sh(cluster, "node-0", edit_config(*edit))
+            (note,) = await cluster.diagnose(notes=True)
+            assert note.is_note
+            assert note.cause.startswith(field)
+            assert f"ConfigMap {edit[0]}/{edit[1]}, but was" in note.cause
+            assert note.cause.endswith(note.remedy)
+            await paste(cluster, note.remedy)
+            await asyncio.sleep(SETTLE_S)
+            assert await cluster.diagnose(notes=True) == []
+
+    podwire.run(main, time="virtual")
 
 
 @pytest.mark.podwire(time="virtual", nodes=1, network="gossip", ip_family="dual", dns=False)

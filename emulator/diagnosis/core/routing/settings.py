@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
+from podwire.agents.pod_network.config_maps import unapplied
 from podwire.agents.pod_network.installations import ignored_setting, without_effect
 from podwire.emulator.diagnosis.core.model.finding import (
     Depth,
@@ -18,6 +19,7 @@ from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.diagnosis.core.routing.added_addresses import nodes_without_route
 from podwire.emulator.diagnosis.core.routing.operator import operator_notes
 from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.kube.changes.records import ObjectKey
 from podwire.emulator.net.faults import BIRD
 
 if TYPE_CHECKING:
@@ -151,11 +153,25 @@ def _overruled(system_pods: Sequence[SystemPodState]) -> list[Reason]:
     return [*found.values()]
 
 
+def _up_to_date(pod: SystemPodState, evidence: Evidence) -> SystemPodState:
+    """Compare what a pod has read with today's ConfigMap, which its kubelet may not know yet."""
+    namespace, name = pod["namespace"], pod.get("config_map", "")
+    # The evidence lists only the ConfigMaps of kube-system.
+    current = evidence.get("ConfigMap", name, namespace) or evidence.changed_objects.get(
+        ObjectKey("", "ConfigMap", namespace, name)
+    )
+    # Of a very large object, the journal has only the name.
+    if current is None or not current.get("data"):
+        return pod
+    fields = unapplied(namespace, name, pod.get("read", {}), current["data"])
+    return {**pod, "unapplied": [*fields]}
+
+
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     """Yield a note for each manifest of a network, or setting of a daemon, without effect."""
     system_pods: list[SystemPodState] = []
     for node in evidence.nodes.values():
-        system_pods += node.get("system_pods", ())
+        system_pods += (_up_to_date(each, evidence) for each in node.get("system_pods", ()))
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
     reasons += _overruled(system_pods)
     reasons += operator_notes(evidence)

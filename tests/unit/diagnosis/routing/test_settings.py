@@ -99,7 +99,7 @@ def test_an_edit_that_no_pod_has_read_is_a_note() -> None:
         Depth.CONFIGURATION,
         True,
     )
-    assert note.cause == "X was 1 when pods of flannel started."
+    assert note.cause == f"X was 1 when pods of flannel started. {note.remedy}"
     assert note.remedy == "To apply the change, restart them: restart"
     assert note.subject == Subject("DaemonSet", "flannel", "ns")
 
