@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.api.server import KubeletServer
@@ -176,11 +177,11 @@ class Kubelet:
         with contextlib.suppress(ApiError, ApiUnreachableError):
             await self._client.delete(PODS, namespace, name, grace_period_s=0)
 
-    def renew_sandbox(self, sandbox_id: str) -> None:
+    def renew_sandbox(self, sandbox_id: str, max_grace_s: float = math.inf) -> None:
         """Replace the sandbox of a pod: its network is gone."""
         for worker in self.workers.values():
             if sandbox_id in worker.sandbox_ids:
-                worker.renew_sandbox(sandbox_id)
+                worker.renew_sandbox(sandbox_id, max_grace_s)
 
     def _pod_list(self) -> list[Mapping[str, Any]]:
         return [worker.pod.obj for worker in self.workers.values()]

@@ -64,6 +64,7 @@ class PodWorker:
         self._node = node
         # A sandbox whose network is gone.
         self._lost_sandbox_id = ""
+        self._lost_grace_s = math.inf
         self._wake = asyncio.Event()
         self._status = StatusSender(node, pod, record)
         self._notices = PodNotices(node.role, pod.key)
@@ -211,9 +212,10 @@ class PodWorker:
         self._wake.set()
         self._stopper.resync()
 
-    def renew_sandbox(self, sandbox_id: str) -> None:
+    def renew_sandbox(self, sandbox_id: str, max_grace_s: float = math.inf) -> None:
         """Replace this sandbox, whose network is gone, and restart the containers in it."""
         self._lost_sandbox_id = sandbox_id
+        self._lost_grace_s = max_grace_s
         self._wake.set()
 
     async def run(self) -> None:
@@ -479,6 +481,8 @@ class PodWorker:
             return 0
         if self.record.ended_early and self.record.ended_early[0] == texts.EVICTED:
             return min(self.pod.grace_s, EVICTION_GRACE_S)
+        if self._lost_sandbox_id in self.sandbox_ids:
+            return min(self.pod.grace_s, self._lost_grace_s)
         return self.pod.grace_s
 
     # Taking the pod down

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import math
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
@@ -367,6 +368,7 @@ class Services:
             servers=uplink.servers,
             links=uplink.links,
             renew_pods=self.renew_pods,
+            renew_pods_within=self._renew_pods,
             annotations_changed=self._report_annotations,
             real_address=uplink.peers.real_address,
             reading_nodes=uplink.barrier.reading_nodes,
@@ -483,10 +485,10 @@ class Services:
         kubelet.services.add_handler(self._speaker.service_changed)
         kubelet.services.add_handler(self._service_changed)
 
-    def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:
+    def _renew_pods(self, sandbox_ids: Iterable[str], max_grace_s: float = math.inf) -> None:
         if self.kubelet is not None:
             for sandbox_id in sandbox_ids:
-                self.kubelet.renew_sandbox(sandbox_id)
+                self.kubelet.renew_sandbox(sandbox_id, max_grace_s)
 
     def _report_annotations(self) -> None:
         if self.kubelet is not None:

@@ -121,6 +121,8 @@ class Machine:
     host_namespaces: Callable[[], HostNamespaces] | None = None
     # Reports the ranges from which pods get addresses, if users can change them.
     pod_ranges_changed: Callable[[Sequence[Prefix]], None] = lambda ranges: None
+    # Like ``renew_pods``, but shortens the pods' grace periods to a number of seconds.
+    renew_pods_within: Callable[[Iterable[str], float], None] = lambda sandbox_ids, grace_s: None
 
 
 class UserspaceSwitch(Protocol):

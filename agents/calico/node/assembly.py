@@ -437,10 +437,13 @@ class CalicoNode(NodeNetwork):
         """The node's commands, and those of the probes."""
         from podwire.agents.calico.node.system_pod import probe_commands
 
+        def is_programmed() -> bool:
+            return self._programmed.is_set() and not self._registration.is_moving()
+
         return {
             **self.commands,
             **probe_commands(
-                unit, self._birds, self._programmed.is_set, lambda: BIRD not in self.unused_units
+                unit, self._birds, is_programmed, lambda: BIRD not in self.unused_units
             ),
         }
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ipam.core.pools import pool_of_block
 from podwire.agents.calico.node.startup import default_pool
@@ -26,6 +26,12 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resource_client import ResourceClient
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.settings import FirstPool
+
+# The longest grace period of a pod with an old address, which has no connections left to finish.
+GRACE_S: Final = 1.0
+# How long calico-node's readiness waits for such pods, and how often it looks for them.
+MAX_REMOVAL_S: Final = 10.0
+POLL_S: Final = 0.2
 
 
 def successor(
@@ -74,6 +80,15 @@ async def leave_old_blocks(node: str, resources: ResourceClient, ipam: Ipam) -> 
         for spec in map(spec_of, await resources.list("WorkloadEndpoint"))
         if spec.get("node") == node and any(map(is_old, spec.get("ipNetworks") or ()))
     ]
+
+
+async def until_removed(sandbox_ids: Collection[str], resources: ResourceClient) -> None:
+    """Wait until these sandboxes have no endpoints, but at most for ``MAX_REMOVAL_S``."""
+    for _ in range(round(MAX_REMOVAL_S / POLL_S)):
+        endpoints = await resources.list("WorkloadEndpoint")
+        if not any(spec_of(each).get("containerID") in sandbox_ids for each in endpoints):
+            return
+        await asyncio.sleep(POLL_S)
 
 
 async def _old_blocks(ipam: Ipam) -> list[AllocationBlock]:

@@ -110,6 +110,10 @@ class Registration:
 
         await self._retry(attempt)
 
+    def is_moving(self) -> bool:
+        """Whether the node's pods may still have addresses of a supplied pool that gives way."""
+        return bool(self.own_versions) and not self._has_own_pools
+
     def repeat(self) -> None:
         """Make ``run`` register the node again."""
         self._is_due.set()
@@ -137,7 +141,7 @@ class Registration:
         machine = self._machine
 
         async def attempt() -> None:
-            if self.own_versions and not self._has_own_pools:
+            if self.own_versions and self.is_moving():
                 await self._move_to_own_pools(self.own_versions)
             await self._register()
             # Deleting a Node deletes its endpoints, and frees their addresses for other pods.
@@ -153,15 +157,16 @@ class Registration:
                 machine.unit_env(FELIX, machine.env).log.error("%s", error)
 
     async def _move_to_own_pools(self, versions: Collection[int]) -> None:
-        from podwire.agents.calico.node.own_pools import leave_old_blocks, replace_supplied
+        from podwire.agents.calico.node import own_pools
 
         machine = self._machine
-        await replace_supplied(self._resources, versions, self.pools)
+        await own_pools.replace_supplied(self._resources, versions, self.pools)
         name = self._config.kubernetes_name
-        if old := await leave_old_blocks(name, self._resources, self._ipam):
+        if old := await own_pools.leave_old_blocks(name, self._resources, self._ipam):
             log = machine.unit_env(FELIX, machine.env).log
             log.info("Restarting %d pods whose addresses are of an earlier IP pool", len(old))
-            machine.renew_pods(old)
+            machine.renew_pods_within(old, own_pools.GRACE_S)
+            await own_pools.until_removed(old, self._resources)
         self._has_own_pools = True
 
     async def _without_endpoint(self, sandbox_ids: list[str]) -> list[str]:

@@ -44,8 +44,18 @@ async def settle(cluster: Cluster) -> None:
 
 
 async def install(cluster: Cluster, **pool: str) -> None:
+    await apply_daemon_set(cluster, **pool)
+    await settle(cluster)
+
+
+async def apply_daemon_set(cluster: Cluster, **pool: str) -> None:
     labels = {"k8s-app": "calico-node"}
-    main = {"name": "calico-node", "image": "calico/node", "env": variables(**pool)}
+    main = {
+        "name": "calico-node",
+        "image": "calico/node",
+        "env": variables(**pool),
+        "readinessProbe": {"exec": {"command": ["/bin/calico-node", "-felix-ready"]}},
+    }
     template = {"metadata": {"labels": labels}, "spec": {"hostNetwork": True, "containers": [main]}}
     await cluster.apply(
         {
@@ -55,7 +65,6 @@ async def install(cluster: Cluster, **pool: str) -> None:
             "spec": {"selector": {"matchLabels": labels}, "template": template},
         }
     )
-    await settle(cluster)
 
 
 async def edit_variables(cluster: Cluster, env: list[dict[str, str]]) -> None:
@@ -105,6 +114,19 @@ async def test_running_pods_move_to_the_users_blocks(
     blocks = (await cluster.exec("node-0", "calicoctl", "ipam", "show", "--show-blocks")).stdout
     assert blocks.count("| Block") == blocks.count(f"/{size} ") == 2
     await assert_healthy(cluster)
+
+
+@cluster_of()
+async def test_the_rollout_ends_when_the_pods_have_moved(podwire_cluster: Cluster) -> None:
+    cluster, now = podwire_cluster, asyncio.get_running_loop().time
+    await start_workloads(cluster)
+    started = now()
+    await apply_daemon_set(cluster, CIDR="10.48.0.0/16")
+    await cluster.wait("daemonset/calico-node", namespace="kube-system")
+    # The client's ``sleep`` ignores SIGTERM, and its grace period is 30 s.
+    assert now() - started < 15
+    assert all(each.startswith("10.48.") for each in (await addresses(cluster)).values())
+    assert "nginx" in (await cluster.exec("client", "wget", "-qO-", "web")).stdout
 
 
 @cluster_of()
