@@ -20,6 +20,7 @@ from podwire.emulator.diagnosis.core.diffs.writes import (
 from podwire.emulator.diagnosis.core.journal.undoing import creation
 from podwire.emulator.diagnosis.core.model.change import Change
 from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.emulator.kube.changes.records import key_of
 from tests.support.diagnosis.edits import edited
 from tests.support.diagnosis.evidence import api_object, service
 from tests.support.diagnosis.servers import admin_service
@@ -133,12 +134,26 @@ def test_a_release_is_named_once_if_the_user_has_to_correct_its_object() -> None
         found,
         replace(plain, is_note=True),
         replace(plain, kind="pod-starting"),
+        replace(plain, kind="pod-node-down"),
         replace(plain, depth=Depth.UNKNOWN),
         replace(plain, remedy="End the fault: podwire heal"),
     ):
         assert with_release(unchanged, EVIDENCE) == unchanged
     suspected = replace(plain, depth=Depth.UNKNOWN, changes=(Change(0, "object", "", ""),))
     assert with_release(suspected, EVIDENCE).remedy == found.remedy
+
+
+@pytest.mark.parametrize(
+    ("revisions", "has_rollback"),
+    [(["store.v1", "other.v2"], False), (["store.v1", "store.v2"], True), (["store.v2"], True)],
+)
+def test_a_first_revision_has_no_rollback(revisions: list[str], has_rollback: bool) -> None:
+    names = (f"sh.helm.release.v1.{each}" for each in revisions)
+    records = (api_object("Secret", name, apiVersion="v1") for name in names)
+    evidence = replace(EVIDENCE, changed_objects={key_of(each): each for each in records})
+    found = with_release(finding("target-port", "Service/web", "", "Correct it."), evidence)
+    assert "belongs to the Helm release store, so correct its values" in found.remedy
+    assert ("helm rollback" in found.remedy) == has_rollback
 
 
 def test_long_values_and_texts_are_written_as_blocks() -> None:
