@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.changes.reading import ObjectJournal
 
-_RESTORE: Final = "Restore the installed value"
+_RESTORE: Final = "Use the value that fits this cluster"
 
 
 class Edit(NamedTuple):

@@ -9,7 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
-from podwire.agents.flannel.node.system_pod import read_ip_masq, read_networks
+from podwire.agents.flannel.node.system_pod import FILE, read_ip_masq, read_networks, system_pod
+from podwire.agents.node.system_pods.edits import edits
+from podwire.agents.node_base.core.system_pod import Settings
+from podwire.emulator.kube.changes.reading import NO_JOURNAL
 from podwire.emulator.net.addr import Prefix
 
 USUAL = Prefix.parse("10.2.0.0/16")
@@ -52,3 +55,12 @@ def test_the_last_flag_decides_masquerading_and_otherwise_the_variable() -> None
     assert not read_ip_masq(["--ip-masq", "-ip-masq=false"], {"FLANNELD_IP_MASQ": "1"})
     with pytest.raises(ConfigError, match='invalid boolean value "no"'):
         read_ip_masq(["--ip-masq=no"], {})
+
+
+def test_the_remedy_for_a_first_manifest_assumes_no_earlier_value() -> None:
+    system = system_pod({"Network": "10.2.0.0/16"})
+    data = {**system.data, FILE: '{"Network": "10.50.0.0/16"}'}
+    settings = Settings(system.containers[0].spec(), ["flanneld", "--ip-masq"], {}, data)
+    edit = next(edits(system, settings, data, NO_JOURNAL))
+    assert edit.remedy == "Use the value that fits this cluster, and restart the pods"
+    assert "10.2.0.0/16" in edit.commands[0][-1]
