@@ -26,9 +26,16 @@ from podwire.emulator.diagnosis.core.model.finding import (
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.routing import cni_files, subnets
 from podwire.emulator.diagnosis.core.routing.settings import finding_for, remedy_for
-from podwire.emulator.diagnosis.core.views.objects import last_warning, machine_of
-from podwire.emulator.kube.apimachinery.objects import dig, is_true, name_of, namespace_of
+from podwire.emulator.diagnosis.core.views.objects import events_of, last_warning, machine_of
+from podwire.emulator.kube.apimachinery.objects import (
+    condition_of,
+    dig,
+    is_true,
+    name_of,
+    namespace_of,
+)
 from podwire.emulator.kube.client.meta import is_deleting, pod_ips
+from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -37,6 +44,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Misconfigured
     from podwire.emulator.kube.changes.undo import Undo
 
+_SANDBOX_FAILED: Final = "FailedCreatePodSandBox"
 # The errors of the IPAM plugins when their range is full.
 _EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assigned 0 out of")
 
@@ -136,7 +144,7 @@ def _needs_sandbox(pod: Object) -> bool:
 
 def _sandbox_error(pod: Object, evidence: Evidence) -> str:
     """Return the latest error of the creation of a pod's sandbox on one line, or ""."""
-    return " ".join(last_warning(pod, evidence, "FailedCreatePodSandBox").split())
+    return " ".join(last_warning(pod, evidence, _SANDBOX_FAILED).split())
 
 
 def _reported(kind: FindingKind, node: str, evidence: Evidence) -> Misconfigured | None:
@@ -167,13 +175,11 @@ def _no_free_address(node: str, pods: Sequence[Object], evidence: Evidence) -> F
 def _plugin_failure(node: str, pods: Sequence[Object], evidence: Evidence) -> Finding:
     example = pods[0]
     describe = Command("kubectl describe pod", ("-n", namespace_of(example), name_of(example)))
-    finding = _finding(
-        FindingKind.NO_POD_NETWORK,
-        node,
-        cause=f"{node}'s network plugin fails",
-        remedy=f"Read the plugin's error: {describe}",
-        pods=pods,
-    )
+    cause, remedy = f"{node}'s network plugin fails", f"Read the plugin's error: {describe}"
+    if (starter := _started_since_failures(node, pods, evidence)) is not None:
+        cause = f"{node}'s network plugin failed before {name_of(starter)} was ready"
+        remedy = f"Wait for the kubelet's next attempt, then check the pod: {describe}"
+    finding = _finding(FindingKind.NO_POD_NETWORK, node, cause, remedy, pods)
     # The runtime puts its own text, which ends with "failed (add): ", before the plugin's.
     error = _sandbox_error(example, evidence).rpartition("(add): ")[2]
     if undo := _deleted_pool(error, evidence):
@@ -181,6 +187,23 @@ def _plugin_failure(node: str, pods: Sequence[Object], evidence: Evidence) -> Fi
         remedy = f"Undo that change: {command_line(undo)}"
         return _finding(FindingKind.NO_POD_NETWORK, node, cause, remedy, pods)
     return causing(replace(finding, depth=Depth.WORKLOAD), f"{finding.consequence}: {error}")
+
+
+def _started_since_failures(node: str, pods: Sequence[Object], evidence: Evidence) -> Object | None:
+    """Return the network's pod on a node if it became ready after the last attempts of ``pods``.
+
+    The CNI configuration outlives a network's pod, so the kubelet does not wait for the next one.
+    """
+    if (state := evidence.nodes.get(machine_of(node, evidence))) is None:
+        return None
+    events = (each for pod in pods for each in events_of(pod, evidence, _SANDBOX_FAILED))
+    failed_at = max(each.get("lastTimestamp") or "" for each in events)
+    for system in state.get("system_pods", ()):
+        pod = evidence.get("Pod", system["pod"], system["namespace"])
+        if pod and KUBE_PROXY not in system["daemons"] and is_true(pod, "Ready"):
+            ready_at = dig(condition_of(pod, "Ready"), "lastTransitionTime") or ""
+            return pod if "" < failed_at <= ready_at else None
+    return None
 
 
 def _deleted_pool(error: str, evidence: Evidence) -> Undo | None:

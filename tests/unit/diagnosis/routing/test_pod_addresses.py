@@ -68,6 +68,31 @@ def test_any_other_error_of_the_plugin_is_quoted_from_the_first_pod() -> None:
 
 
 @pytest.mark.parametrize(
+    ("daemon", "ready", "failed_at", "action"),
+    [
+        ("felix", "True", "04", "Wait"),
+        ("felix", "True", "05", "Wait"),
+        ("felix", "True", "06", "Read"),
+        ("felix", "False", "04", "Read"),
+        ("kube-proxy", "True", "04", "Read"),
+    ],
+)
+def test_an_error_from_before_the_network_was_ready_needs_only_another_attempt(
+    daemon: str, ready: str, failed_at: str, action: str
+) -> None:
+    condition = {"type": "Ready", "status": ready, "lastTransitionTime": "2026-01-01T00:00:05Z"}
+    own = pod("calico-node-x", namespace="kube-system")
+    own["status"]["conditions"] = [condition]
+    system = {"namespace": "kube-system", "pod": "calico-node-x", "daemons": [daemon]}
+    stuck, event = waiting("a", "failed (add): not ready")
+    event["lastTimestamp"] = f"2026-01-01T00:00:{failed_at}Z"
+    state = node("node-0", system_pods=[system])
+    (found,) = unconnected_pods(cluster(state, objects=[own, stuck, event]))
+    assert found.finding.remedy.startswith(action)
+    assert ("before calico-node-x was ready" in found.finding.cause) == (action == "Wait")
+
+
+@pytest.mark.parametrize(
     ("error", "is_blamed"),
     [
         ('error parsing pool "finance": invalid CIDR address: finance', True),
