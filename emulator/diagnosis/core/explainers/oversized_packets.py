@@ -22,16 +22,19 @@ from podwire.emulator.diagnosis.core.journal.machine_changes import (
 from podwire.emulator.diagnosis.core.journal.search import search
 from podwire.emulator.diagnosis.core.journal.undoing import command_line
 from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, Subject
-from podwire.emulator.diagnosis.core.model.obstacle import reported
+from podwire.emulator.diagnosis.core.model.obstacle import listed, reported
 from podwire.emulator.diagnosis.core.packets.journey import outermost_header, place_of
 from podwire.emulator.diagnosis.core.packets.step_texts import TUNNELS, rule_text
 from podwire.emulator.diagnosis.core.routing.deviations import (
     deviations_at,
     is_larger_mtu,
     key_of,
+    recreation,
     sentence,
 )
+from podwire.emulator.diagnosis.core.views.objects import label
 from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -49,6 +52,12 @@ if TYPE_CHECKING:
 
 _CALICO_CONFIG: Final = Subject("ConfigMap", "calico-config", "kube-system")
 _RESTART_CALICO: Final = "kubectl -n kube-system rollout restart daemonset/calico-node"
+# The variables of calico-node, by the device whose MTU they set.
+_MTU_VARIABLES: Final = {
+    "tunl0": "FELIX_IPINIPMTU",
+    "vxlan.calico": "FELIX_VXLANMTU",
+    "vxlan-v6.calico": "FELIX_VXLANMTUV6",
+}
 
 
 class _Setting(NamedTuple):
@@ -109,6 +118,10 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
             cause += f"; {setting.clause}"
             repairs["leave room for the tunnel's header"] = setting.commands
             mtu_age_s = setting.age_s
+        elif setting := _lowered_tunnel(loss, outer["tunnel"], limit):
+            cause += f"; {setting.clause}"
+            repairs["recreate the pods, which get their MTU when they start"] = setting.commands
+            mtu_age_s = setting.age_s
         cause += ")"
 
     icmp = "ICMP" if place.version == 4 else "ICMPv6"
@@ -165,6 +178,31 @@ def _excessive_setting(evidence: Evidence, largest: int) -> _Setting | None:
     # The tunnel gets the new MTU, and reports it to the pods that keep the old one.
     commands = f"{command_line(corrected)} && {_RESTART_CALICO}"
     return _Setting(undo.clause, commands, evidence.journal_time - undo.change["time"])
+
+
+def _lowered_tunnel(loss: Loss, kind: str, limit: int) -> _Setting | None:
+    """Return why a tunnel has the MTU ``limit``, if pods on the packet's path have a larger one."""
+    devices = loss.place.state["devices"]
+    tunnel = next((x for x in devices if (x["kind"], x["mtu"]) == (kind, limit)), None)
+    pods = [
+        place.pod
+        for place in loss.places
+        if place.pod and (eth0 := place.device("eth0")) and eth0["mtu"] > limit
+    ]
+    if tunnel is None or not pods:
+        return None
+    variable = _MTU_VARIABLES.get(tunnel["name"])
+    containers = (
+        container
+        for each in loss.evidence.all("DaemonSet")
+        if name_of(each) == "calico-node"
+        for container in items(each, "spec", "template", "spec", "containers")
+    )
+    clause = f"{tunnel['name']} has the MTU {limit}"
+    if any({"name": variable, "value": str(limit)} in items(each, "env") for each in containers):
+        clause = f"calico-node has {variable}={limit}"
+    clause += f", but the MTU of {listed([*map(label, pods)], 'pods')} is still larger"
+    return _Setting(clause, " && ".join(map(recreation, pods)), math.inf)
 
 
 def _changed_mtu(loss: Loss) -> _ChangedMtu | None:

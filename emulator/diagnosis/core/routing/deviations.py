@@ -134,10 +134,14 @@ def remedy_with(commands: str, node: str, pod: Object | None, evidence: Evidence
     if pod is None:
         log = log_of(node, is_supervised=evidence.is_supervised)
         return f"Check the daemon's settings and the node's log: {log}"
+    return f"Recreate the pod: {recreation(pod)}"
+
+
+def recreation(pod: Object) -> str:
+    """Return the command line that replaces a pod with a new one."""
     if pod["metadata"].get("ownerReferences"):
-        return f"Recreate the pod: {kubectl('delete', pod, 'pod')}"
-    manifest = kubectl("get", pod, "pod", "-o", "json")
-    return f"Recreate the pod: {manifest} | kubectl replace --force -f -"
+        return str(kubectl("delete", pod, "pod"))
+    return f"{kubectl('get', pod, 'pod', '-o', 'json')} | kubectl replace --force -f -"
 
 
 def describe(
