@@ -70,7 +70,8 @@ def misconfigurations(
     routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
     has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
     if environment is not None and not environment.runs_bird:
-        yield from (_pool_without_bird(environment, pool) for pool in routed if has_others)
+        for pool, spec in routed.items() if has_others else ():
+            yield _pool_without_bird(environment, pool, version_of(str(spec.get("cidr"))))
         return
     has_mesh = settings.get("nodeToNodeMeshEnabled") is not False
     # With an AS per rack, ``Inspector`` finds the BGPPeers that are missing.
@@ -149,15 +150,17 @@ def _wrong_address(name: str, stated: str, detected: Address) -> Misconfiguratio
     )
 
 
-def _pool_without_bird(environment: Environment, pool: str) -> Misconfiguration:
+def _pool_without_bird(environment: Environment, pool: str, version: int) -> Misconfiguration:
     """Describe a pool whose routes need BGP, on a node without BIRD."""
+    asked = (each.vxlan_mode for each in environment.pools if each.cidr.version == version)
+    mode = next((each for each in asked if each != "Never"), "Always")
     return Misconfiguration(
         "no-bgp-peers",
         f"IPPool {pool} does not use VXLAN, so its routes need BGP, but calico-node has "
         f"{BACKEND}={environment.backend} (calico_backend) and runs no BIRD: nodes learn no "
         "routes to each other's pods.",
         "Set the backend to bird, or use VXLAN",
-        command=patch_command("ippool", pool, ipipMode="Never", vxlanMode="Always"),
+        command=patch_command("ippool", pool, ipipMode="Never", vxlanMode=mode),
         is_local=False,
     )
 
