@@ -49,6 +49,7 @@ class Calico(CalicoNetworkSettings):
     manifest = UpstreamManifest(
         "https://raw.githubusercontent.com/projectcalico/calico/v3.32.1/manifests/calico.yaml",
         "192.168.0.0/16",
+        variants=(("calico-vxlan.yaml", "calico_backend", "vxlan"),),
     )
 
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:

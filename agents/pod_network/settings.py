@@ -64,6 +64,17 @@ class UpstreamManifest(NamedTuple):
 
     url: str
     pod_cidr: str
+    # Other manifests in its directory: their names, and the key and value that their ConfigMap has.
+    variants: tuple[tuple[str, str, str], ...] = ()
+
+    def sibling(self, name: str) -> str:
+        """Return the URL of another file in its directory."""
+        return f"{self.url.rpartition('/')[0]}/{name}"
+
+    def variant_with(self, data: Mapping[str, str]) -> str:
+        """Return the URL of the variant whose ConfigMap has this data, or ""."""
+        names = (name for name, key, value in self.variants if data.get(key) == value)
+        return next(map(self.sibling, names), "")
 
 
 @dataclass(frozen=True)

@@ -355,9 +355,13 @@ def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:
 async def addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
     """Return the served kinds of Gateway API, of Calico's operator, and of unenforced policies."""
     addons = []
-    for served, _ in (await discover(api)).served:
+    kinds = [served for served, _ in (await discover(api)).served]
+    has_operator = any(each.group == OPERATOR_GROUP for each in kinds)
+    for served in kinds:
         group, kind = served.group, served.kind
-        is_read = group == OPERATOR_GROUP or is_gateway_kind(group, kind)
+        # The operator's pools outlive its Installation, and a new one must list them.
+        is_operated = has_operator and kind == "IPPool" and group in own_groups
+        is_read = group == OPERATOR_GROUP or is_operated or is_gateway_kind(group, kind)
         if is_read or is_unenforced_policy(group, kind, own_groups):
             addons.append(served)
     return addons

@@ -16,6 +16,7 @@ from podwire.agents.node.system_pods.startup import find_worker, until_settled, 
 from podwire.agents.node_base.core.ignored_settings import ignored_settings
 from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.control.supervisor_messages import AWAITS_NETWORK
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
 
@@ -128,7 +129,7 @@ class SystemPods:
             down = [each for each in units if each in programs.held.difference(programs.unused)]
             if (manifest := self.manifest_of(pod)) and self._is_missing(pod):
                 name = self._config.pod_network.name
-                yield f"NotReady until you install {name} (kubectl apply -f {manifest})"
+                yield f"{AWAITS_NETWORK} {name} (kubectl apply -f {manifest})"
             elif down := [each for each in down if not programs.is_crashed(each)]:
                 yield (
                     f"{' and '.join(down)} {'are' if down[1:] else 'is'} not running: DaemonSet "

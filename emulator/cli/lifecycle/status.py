@@ -25,6 +25,7 @@ from podwire.emulator.cli.lifecycle.health import (
     check_health,
     check_programs,
 )
+from podwire.emulator.cli.lifecycle.missing_network import correct_advice
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.storage_health import disk_faults
@@ -145,6 +146,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
     await check_api_tls(status["controlplane"], status["directory"])
     check_programs(status["controlplane"])
+    await correct_advice(status)
     await add_bgp_sessions(machines_of(status))
     status["faults"] = disk_faults(status["directory"])
     if has_attached_runs(Path(status["directory"])):

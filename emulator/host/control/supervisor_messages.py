@@ -16,6 +16,8 @@ _AsNumber = TypedDict("_AsNumber", {"as": int}, total=False)
 
 # The advice for a component whose files were removed with its demo.
 AFTER_DEMO: Final = "The demo cannot resume; stop any nodes that you added, and remove the cluster"
+# How the fault of a node begins until the user has installed the pod network.
+AWAITS_NETWORK: Final = "NotReady until you install"
 
 OutageState = Literal["stopped", "failed", "killed", "frozen", "disconnected"]
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.cluster.network_manifests import check_installation, conditions
+from tests.support.cluster.operator_manifests import operator
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
@@ -23,6 +24,21 @@ def network_keys(podwire: Podwire) -> list[str]:
     (endpoint,) = podwire.status()["etcd"]["endpoints"]
     argv = ["etcdctl", "--endpoints", endpoint, "get", "--prefix", "/c", "--keys-only"]
     return podwire.run(argv).out.split()
+
+
+def test_status_says_what_the_operator_needs(home: Path) -> None:
+    podwire = Podwire(home, f"o{os.getpid()}")
+    options = ("--nodes", "1", "--network", "calico", "--no-install-network")
+    podwire.podwire("up", *options, "--detach", "--with-parent")
+    try:
+        podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+        manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": operator()})
+        podwire.kubectl("create", "-f", "-", stdin=manifest)
+        lack = "node-0: NotReady, because Calico's operator has no Installation"
+        wait_for("status names the Installation", lambda: lack in podwire.podwire("status").out)
+        assert "calico.yaml" not in podwire.podwire("status").out
+    finally:
+        podwire.podwire("down")
 
 
 def test_a_stopped_cluster_resumes_before_and_after_the_installation(home: Path) -> None:

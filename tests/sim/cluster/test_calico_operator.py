@@ -202,7 +202,56 @@ async def test_other_fields_warn_and_the_hook_uninstalls(cluster: Cluster) -> No
     await cluster.wait(f"namespace/{SYSTEM}", "delete", timeout=300)
     await cluster.wait("tigerastatus/calico", "delete")
     assert await cluster.get(POOL)
-    assert "operator has not created DaemonSet" in (await cluster.diagnose())[0].cause
+    finding = (await cluster.diagnose())[0]
+    assert "operator has no Installation named default" in finding.cause
+    pool = await cluster.get(POOL)
+    await paste(cluster, finding.remedy)
+    await settled(cluster)
+    assert await cluster.get(POOL) == pool
+
+    await sh(cluster, "kubectl delete installation default")
+    await cluster.wait(f"namespace/{SYSTEM}", "delete", timeout=300)
+    assert (await cluster.diagnose())[0].remedy.startswith("Create the deleted one again")
+
+
+async def paste(cluster: Cluster, remedy: str) -> None:
+    done = await cluster.exec("node-0", "sh", "-c", remedy.partition(": ")[2])
+    assert done.exit_code == 0, done.stderr
+
+
+async def what_is_missing(cluster: Cluster, text: str) -> str:
+    """Wait for the only finding to have a text in its cause, and return its remedy."""
+    found = await cluster.until(
+        lambda: cluster.diagnose(notes=True), lambda x: len(x) == 1 and text in x[0].cause
+    )
+    assert found[0].kind == "network-not-installed"
+    return found[0].remedy
+
+
+@cluster_of(install_network=False)
+async def test_remedies_continue_the_installation_with_the_operator(cluster: Cluster) -> None:
+    await start_operator(cluster)
+    creation = await what_is_missing(cluster, "has no Installation")
+    await sh(cluster, f"kubectl -n {NAME} delete deployment {NAME}")
+    assert (await what_is_missing(cluster, "can start.")).endswith("/calico.yaml")
+    await cluster.until(lambda: sh(cluster, f"kubectl -n {NAME} get pods"), lambda x: "No res" in x)
+
+    await paste(cluster, creation)
+    assert (await what_is_missing(cluster, "has no operator")).endswith("/tigera-operator.yaml")
+    *others, deployment = operator()
+    await cluster.apply([*others, deployment | {"spec": deployment["spec"] | {"replicas": 0}}])
+    await paste(cluster, await what_is_missing(cluster, "has 0 replicas"))
+    await settled(cluster)
+    await until_notes(cluster)
+
+
+@cluster_of(install_network=False)
+async def test_a_rejected_installation_is_why_the_network_is_missing(cluster: Cluster) -> None:
+    await start_operator(cluster)
+    await cluster.apply(installation({"cidr": "10.244.0.0/16"}))
+    await paste(cluster, await what_is_missing(cluster, "IPPool 10.244.0.0/16 is not within"))
+    await settled(cluster)
+    await until_notes(cluster)
 
 
 async def run_hook(cluster: Cluster) -> None:

@@ -164,3 +164,47 @@ async def test_calico_takes_any_range_from_its_manifest(podwire_cluster: Cluster
     await cluster.apply(calico(CALICO_IPV4POOL_CIDR="10.48.0.0/16"))
     await check_works(cluster, "10.48.0.0/16")
     assert (await cluster.get("ippool/default-ipv4-ippool"))["spec"]["cidr"] == "10.48.0.0/16"
+
+
+def calico_with_account(backend: str = "bird", **variables: str) -> list[Any]:
+    config_map, definition, daemon_set = calico(**variables)
+    config_map["data"]["calico_backend"] = backend
+    daemon_set["spec"]["template"]["spec"]["serviceAccountName"] = "calico-node"
+    account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": daemon_set["metadata"]}
+    return [account, config_map, definition, daemon_set]
+
+
+@cluster_of("calico")
+@pytest.mark.parametrize(("backend", "file"), [("bird", "calico"), ("vxlan", "calico-vxlan")])
+async def test_a_deleted_manifest_is_applied_again(
+    podwire_cluster: Cluster, backend: str, file: str
+) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(calico_with_account(backend, CALICO_IPV4POOL_VXLAN="Always"))
+    await check_works(cluster, RANGES["calico"])
+
+    async def remedy_without(*objects: str) -> str:
+        await sh(cluster, f"kubectl -n kube-system delete {' '.join(objects)}")
+        await asyncio.sleep(A_WHILE_S)
+        return (await cluster.diagnose())[0].remedy
+
+    assert (await remedy_without("daemonset/calico-node")).startswith("Undo that change")
+    remedy = await remedy_without("serviceaccount/calico-node", "configmap/calico-config")
+    assert "kubectl apply -f https://" in remedy
+    assert remedy.endswith(f"/manifests/{file}.yaml")
+
+
+@cluster_of("calico")
+async def test_a_pool_without_bird_gets_the_manifests_vxlan_mode(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(calico_with_account(CALICO_IPV4POOL_IPIP="Always"))
+    await check_works(cluster, RANGES["calico"])
+    modes = {"CALICO_IPV4POOL_IPIP": "Never", "CALICO_IPV4POOL_VXLAN": "CrossSubnet"}
+    await cluster.apply(calico_with_account("vxlan", **modes))
+    await asyncio.sleep(A_WHILE_S)
+    finding, note = await cluster.diagnose(notes=True)
+    command = finding.remedy.partition(": podwire ")[2]
+    assert '"vxlanMode":"CrossSubnet"' in command
+    assert note.cause.endswith(command)
+    await sh(cluster, command[command.index("calicoctl") :])
+    await check_works(cluster, RANGES["calico"])

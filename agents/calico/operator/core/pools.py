@@ -45,6 +45,24 @@ def ip_pool(pool: Object) -> Object:
     return {"apiVersion": POOLS.api_version, "kind": POOLS.kind, "metadata": metadata, "spec": spec}
 
 
+def entries_for(stored: Sequence[Object]) -> list[Object]:
+    """Return the ``ipPools`` with which a new Installation keeps the operator's IPPools."""
+    encapsulations = {modes: name for name, modes in MODES.items()}
+    entries = []
+    for pool in filter(_is_managed, stored):
+        spec = dict(pool["spec"])
+        default_pool_spec(spec)
+        same = ("cidr", "blockSize", "nodeSelector", "allowedUses", "disableBGPExport")
+        entry = {field: spec[field] for field in (*same, "assignmentMode") if field in spec}
+        entry |= {
+            "name": name_of(pool),
+            "encapsulation": encapsulations.get((spec["ipipMode"], spec["vxlanMode"]), "None"),
+            "natOutgoing": "Enabled" if spec.get("natOutgoing") else "Disabled",
+        }
+        entries.append(entry | ({"disableNewAllocations": True} if spec.get("disabled") else {}))
+    return entries
+
+
 def pool_changes(pools: Sequence[Object], stored: Sequence[Object]) -> PoolChanges:
     """Return what makes the operator's IPPools equal to ``pools``; raises UsageError.
 

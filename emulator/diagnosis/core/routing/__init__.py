@@ -23,5 +23,5 @@ The others examine what may be only a consequence.  They get the obstacles that 
 
 ``relays`` corrects the rank of a failed daemon that a detour needs.  ``deviations`` describes wrong
 kernel state, and ``detours`` the relays around a broken link.  ``registrations`` finds the running
-nodes without a Node object.
+nodes without a Node object, and ``installation`` what an absent pod network lacks.
 """

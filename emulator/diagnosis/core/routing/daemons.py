@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.core.model.obstacle import (
     on_node,
 )
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.routing.installation import lack_of
 from podwire.emulator.diagnosis.core.routing.missing_network import (
     awaited_pods,
     pods_without_network,
@@ -23,7 +24,6 @@ from podwire.emulator.diagnosis.core.routing.missing_network import (
 from podwire.emulator.diagnosis.core.routing.registrations import how_to_register, is_unregistered
 from podwire.emulator.diagnosis.core.views.places import is_router
 from podwire.emulator.host.control.reasons import Reason
-from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -181,13 +181,8 @@ def _why_no_pod(evidence: Evidence, name: str, daemon: str) -> Reason | None:
     journal = journal_of(evidence)
     if daemon_set:
         return why_no_pod(daemon_set, node, journal)
-    if system_pod["namespace"] == OPERATOR_NAMESPACE:
-        return Reason(
-            kind=FindingKind.DAEMON_NO_POD,
-            cause=f"Calico's operator has not created DaemonSet {system_pod['name']}",
-            remedy="It needs a running pod and a valid Installation; check both",
-            commands=[["kubectl", "-n", "tigera-operator", "get", "pods,installations"]],
-        )
+    if lack := lack_of(evidence, system_pod):
+        return Reason(FindingKind.DAEMON_NO_POD, lack.clause, lack.remedy)
     machine = min(each.name for each in evidence.topology.of_kind("node"))
     if deletion := why_absent(system_pod["namespace"], system_pod["name"], machine, journal):
         return deletion

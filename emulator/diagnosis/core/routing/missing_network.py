@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.pod_network.installations import running_of
+from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.routing.installation import lack_of
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -43,6 +45,8 @@ def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
         "pods with hostNetwork can start."
     )
     remedy = with_commands("Apply its manifest", [["kubectl", "apply", "-f", pod["manifest"]]])
+    if lack := lack_of(evidence, pod):
+        cause, remedy = f"{cause} {capitalized(lack.clause)}.", lack.remedy
     running = running_of(evidence.network, [pod])
     in_vain = (each for found in evidence.all("DaemonSet") for each in running.reasons(found))
     if reason := next(in_vain, None):

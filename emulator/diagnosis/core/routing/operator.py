@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.pod_network.installations import NOT_APPLIED, Running
 from podwire.emulator.host.control.reasons import Reason
@@ -14,16 +14,26 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.model.evidence import Evidence
 
+INSTALLATION: Final = f"Installation.{OPERATOR_GROUP}"
+
+
+def rejections(evidence: Evidence) -> list[str]:
+    """Return why the operator does not apply the Installation; a second sentence is the remedy."""
+    from podwire.agents.calico.operator.core.status import DEGRADED, INVALID
+
+    statuses = evidence.all(f"TigeraStatus.{OPERATOR_GROUP}")
+    degraded = (condition_of(each, DEGRADED) or {} for each in statuses)
+    return [*dict.fromkeys(str(x.get("message")) for x in degraded if x.get("reason") == INVALID)]
+
 
 def operator_notes(evidence: Evidence) -> Iterator[Reason]:
     """Yield the notes; the report shows only their causes."""
-    installations = evidence.all(f"Installation.{OPERATOR_GROUP}")
+    installations = evidence.all(INSTALLATION)
     if not installations or not evidence.nodes:
         return
     from podwire.agents.calico.operator.core.ignored import ignored_settings
-    from podwire.agents.calico.operator.core.status import DEGRADED, INVALID
 
-    states = (each for node in evidence.nodes.values() for each in node.get("system_pods", ()))
+    states = [each for node in evidence.nodes.values() for each in node.get("system_pods", ())]
     running = Running(evidence.network, [(each["namespace"], each["name"]) for each in states])
     if not running.has_operator:
         for reason in (x for each in installations for x in running.without_operator(each)):
@@ -36,9 +46,10 @@ def operator_notes(evidence: Evidence) -> Iterator[Reason]:
             cause = f"{each['kind']} {name_of(each)}: {text}."
             remedy = "Remove it, or do not rely on it in this cluster"
             yield Reason(NOT_APPLIED, cause, remedy, subject=subject)
-    statuses = evidence.all(f"TigeraStatus.{OPERATOR_GROUP}")
-    degraded = (condition_of(each, DEGRADED) or {} for each in statuses)
-    for message in dict.fromkeys(x.get("message") for x in degraded if x.get("reason") == INVALID):
+    has_calico_node = any(name_of(each) == "calico-node" for each in evidence.all("DaemonSet"))
+    if not has_calico_node and any(each.get("is_awaited") for each in states):
+        return  # The rejection is the cause of the finding that the network is not installed.
+    for message in rejections(evidence):
         cause = f"Calico's operator does not apply the Installation: {message}"
         subject = "Installation", "default", ""
         yield Reason(NOT_APPLIED, cause, "Correct the Installation", subject=subject)
