@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 FLOWS: Final = 100
 # The flows that may lose a datagram, by probability; 5 standard deviations.
 _LOSSES: Final = {"100": range(FLOWS, FLOWS + 1), "30": range(7, 54)}
+# Two queries race only if they are parallel.  In real time, the host can preempt the client or its
+# node between the two, and each preemption spares one flow.
+_MAX_PREEMPTIONS: Final = 10
 # The client runs on node-0, so an incident of node-1 must spare it.
 _NODES: Final = {"all": None, "own": "node-0", "other": "node-1"}
 _DIMENSIONS: Final = {"incident-nodes": (*_NODES,), "probability": (*_LOSSES,)}
@@ -46,6 +49,8 @@ async def _measure(
         during = await _count_losses(peer, port, datagrams)
     after = await _count_losses(peer, port, datagrams)
     expected = range(1) if nodes == "other" else _LOSSES[probability]
+    if name == "dns-race" and case.setup.time == "real" and expected.start == FLOWS:
+        expected = range(FLOWS - _MAX_PREEMPTIONS, expected.stop)
     if during in expected and not after:
         return []
     return [f"expected losses in {expected} and then none, got {during} and then {after}"]
