@@ -53,6 +53,8 @@ TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 SPEAKERS = "ConfigMap/kube-system/metallb-speakers"
 # The lease of a real API server is named after its host, and deleted when it has expired.
 REPLACED = (SPEAKERS, "Lease.coordination.k8s.io/kube-system/apiserver-")
+# Each start registers Podwire's webhooks for the kinds that its version knows.
+OWN_WEBHOOKS = "ValidatingWebhookConfiguration.admissionregistration.k8s.io/podwire"
 POD_SUBNETS = "podwire.dev/pod-subnets"
 CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
 
@@ -129,6 +131,9 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             remove_trigger_time(before[place]["metadata"])
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
+            elif place == OWN_WEBHOOKS:
+                for webhook in before[place]["webhooks"]:
+                    del webhook["rules"]
             elif place.startswith("IPAMBlock."):
                 # After a reboot, pods get new sandboxes, whose addresses are allocated again.
                 spec = before[place]["spec"]
