@@ -100,6 +100,12 @@ def found(selector: str) -> str:
     return f"document.querySelector({json.dumps(selector)})"
 
 
+async def delete_pod(page: Page, cluster: Podwire, name: str) -> None:
+    """Also wait until the map has removed it, so that the next test's picture does not change."""
+    cluster.kubectl("delete", "pod", name, "--now")
+    await page.until(f"!{found(item(f'pod/default/{name}'))}")
+
+
 async def query(page: Page) -> Any:
     return await page.evaluate('import("./view/links.js").then((it) => it.currentRoute().query)')
 
@@ -308,7 +314,7 @@ async def test_a_call_that_keeps_failing_is_a_note(page: Page, cluster: Podwire)
         assert advice.startswith("Start that server")
         await page.until(HEALTHY)
     finally:
-        cluster.kubectl("delete", "pod", "caller", "--now")
+        await delete_pod(page, cluster, "caller")
 
 
 async def test_only_shapes_and_text_of_a_scene_are_drawn(page: Page) -> None:
@@ -370,7 +376,7 @@ async def test_flows_come_from_real_traffic(page: Page, cluster: Podwire) -> Non
     await page.shows("caller → web-", "80 via web")
     await page.click("#only-drops")
     await page.shows("No flow has drops")
-    cluster.kubectl("delete", "pod", "caller", "--now")
+    await delete_pod(page, cluster, "caller")
 
 
 async def test_the_theme_can_differ_from_the_system_s(page: Page) -> None:
