@@ -89,9 +89,8 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 
 # The gate.  Tiers are paths, so a worker imports only the tests of its tier.
 GATE_UNIT = tests/unit tests/property
-# About half of their running time.
-GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland tests/unit/net \
-  tests/property/networks
+# Half of their elapsed time.  That is less than half of the CPU time, because these also wait.
+GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland tests/unit/net
 # The simulations repeat these, because CI runs them with another version of Python.
 BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
