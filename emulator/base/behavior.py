@@ -25,6 +25,8 @@ class Behavior(NamedTuple):
     exact_faults: bool = True
     # flanneld and calico-node also detect their interface on a node with one link, and repeatedly.
     detects_interfaces: bool = True
+    # Gossip also routes node addresses, and reacts to failed relays, MTU black holes and queues.
+    complete_detours: bool = True
 
 
 CURRENT: Final = Behavior()
@@ -35,6 +37,7 @@ FIRST_FORMATS: Final = {
     "linux_sockets": 7,  # off before 0.6.0
     "exact_faults": 8,  # off before 0.7.0
     "detects_interfaces": 8,  # off before 0.7.0
+    "complete_detours": 9,  # off before 0.7.0
 }
 
 

@@ -40,6 +40,8 @@ class GossipSettings:
     flap_hold_down_s: float = 22.0
     # What a path minimizes: "hops" or "latency".
     metric: str = "hops"
+    # False only for the runs of replay files before 0.7.0; see ``Behavior.complete_detours``.
+    complete_detours: bool = True
 
     @property
     def measures_latency(self) -> bool:

@@ -81,6 +81,9 @@ class GossipNode(NodeNetwork):
     def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         config = machine.config
         self._machine = machine
+        if not machine.env.behavior.complete_detours:  # replay files before 0.7.0
+            settings = replace(network.settings, complete_detours=False)
+            network = replace(network, settings=settings)
         self._network = network
         self._env = machine.unit_env(GOSSIP, machine.env)
         self._dataplane = Dataplanes(network, machine)
