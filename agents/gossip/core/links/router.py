@@ -122,6 +122,11 @@ class Router:
 
     # -- what is known -----------------------------------------------------------------------------
 
+    @property
+    def is_full_mesh(self) -> bool:
+        """See ``Graph``."""
+        return self._graph.is_full_mesh
+
     def node_at(self, address: int) -> MemberRecord | None:
         """Return the live node at a member address."""
         return self._graph.nodes.get(address)

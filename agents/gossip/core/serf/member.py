@@ -3,6 +3,11 @@
 Theory of operation.  Every message has a time of a Lamport clock.  A member handles each once and
 passes it on, so all get it.  Recent events are also in the state that members exchange, for those
 that missed one.  Before a member leaves it broadcasts Leave; otherwise serf considers it failed.
+
+Nodes route a message for one member hop by hop, inside serf's relay message.  Gossip's few
+retransmissions reach everyone only in a full mesh, so elsewhere the origin of a query, an event,
+a forced leave or its refutation also sends it to each node in that way.
+
 Source: hashicorp/serf, serf/serf.go and delegate.go.
 """
 
@@ -39,6 +44,8 @@ if TYPE_CHECKING:
 
 # Events that are remembered, so that each is handled once; serf's buffer has as many.
 REMEMBERED: Final = 512
+# Ends a loop while the nodes disagree on a path.  No path of a pod's packet has more relays.
+MAX_HOPS: Final = 64
 STATUS: Final = {
     MemberState.ALIVE: "alive",
     MemberState.SUSPECT: "alive",
@@ -104,7 +111,9 @@ class SerfMember(Membership):
         size = len(name.encode()) + len(payload)
         if size > MAX_EVENT:
             raise UsageError(f"user event exceeds configured limit of {MAX_EVENT} bytes ({size})")
-        self._handle_event(UserEvent(self._event_clock.next(), name, payload, coalesce))
+        event = UserEvent(self._event_clock.next(), name, payload, coalesce)
+        self._handle_event(event)
+        self.send_to_all_nodes(emit_serf(event))
 
     def send_query(
         self,
@@ -142,6 +151,7 @@ class SerfMember(Membership):
         """Show a member that failed as one that left, everywhere, or forget it (``prune``)."""
         leave = Leave(self._clock.next(), name, prune)
         self._handle_leave(leave, emit_serf(leave))
+        self.send_to_all_nodes(emit_serf(leave))
 
     def leave(self, *, now: float) -> None:
         """Announce leaving; ``has_left`` once enough members were notified."""
@@ -173,8 +183,8 @@ class SerfMember(Membership):
                 self._queries.received(message, payload, now)
             case QueryResponse():
                 self._queries.answered(message)
-            case Relay(ip, port, _, relayed):
-                self.send(ip, port, User(relayed))
+            case Relay(ip, port, _, relayed, hops):
+                self.unicast(ip, port, relayed, hops=hops)
             case _:
                 pass
 
@@ -206,7 +216,7 @@ class SerfMember(Membership):
         if node == self.own.name:
             if not self._table.is_leaving:
                 # A peer has marked this member as gone.
-                self._announce()
+                self.send_to_all_nodes(self._announce())
             return
         self._leaving.add(node)
         self._table.mark_left(node)
@@ -214,15 +224,41 @@ class SerfMember(Membership):
             self._table.forget(node)
         self.broadcast(payload)
 
-    def _announce(self) -> None:
+    def _announce(self) -> bytes:
+        """Broadcast that this member has joined, and return the message."""
         time = self._clock.next()
         self._status_times[self.own.name] = time
-        self.broadcast(emit_serf(Join(time, self.own.name)))
+        join = emit_serf(Join(time, self.own.name))
+        self.broadcast(join)
+        return join
 
     def broadcast(self, payload: bytes) -> None:
         """Broadcast a serf message."""
         self._broadcasts += 1
         self._user_updates.put(str(self._broadcasts % REMEMBERED), emit_message(User(payload)))
+
+    def unicast(self, ip: int, port: int, payload: bytes, *, hops: int = 0) -> None:
+        """Send a serf message to one member, through the first relay if its path has any."""
+        node = self.node_at(ip) if self._is_relaying else None
+        relay = self.member(self.next_hops.get(node.name, "")) if node else None
+        if node is None or relay is None or node.port != port:
+            self.send(ip, port, User(payload))
+        elif hops < MAX_HOPS:
+            relayed = Relay(ip, port, node.name, payload, hops + 1)
+            self.send(relay.ip, relay.port, User(emit_serf(relayed)))
+
+    def send_to_all_nodes(self, payload: bytes) -> None:
+        """Send a broadcast that starts here to each live node, unless they form a full mesh."""
+        if self._is_relaying:
+            for member in self.members():
+                if member.name != self.own.name and self.node_at(member.ip) == member:
+                    self.unicast(member.ip, member.port, payload)
+
+    @property
+    def _is_relaying(self) -> bool:
+        if not self._settings.complete_detours:  # replay files before 0.7.0
+            return False
+        return self._router is not None and not self._router.is_full_mesh
 
     # -- coordinates -------------------------------------------------------------------------------
 

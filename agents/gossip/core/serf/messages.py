@@ -124,12 +124,16 @@ class KeyResponse(NamedTuple):
 
 
 class Relay(NamedTuple):
-    """A message for the member ``node``, to be sent on to ``ip`` and ``port``."""
+    """A message for the member ``node``, to be sent on to ``ip`` and ``port``.
+
+    ``hops`` counts the nodes that have routed it; serf does not know that field, and ignores it.
+    """
 
     ip: int
     port: int
     node: str
     message: bytes
+    hops: int = 0
 
 
 # Flags of a Query: answer with an ACK; do not pass it on.
@@ -205,6 +209,7 @@ _TYPES: Final[dict[int, Any]] = {
 }
 # A relayed message follows after the map that names its destination.
 _DESTINATION: Final = (address("IP"), number("Port", 16))
+_HOPS: Final = (number("Hops", 8),)
 
 SerfMessage = (
     Leave | Join | UserEvent | Query | QueryResponse | Known | KeyRequest | KeyResponse | Relay
@@ -223,7 +228,8 @@ def emit_serf(message: SerfMessage) -> bytes:
     """The octets of a message."""
     if isinstance(message, Relay):
         where = {**write_fields((message.ip, message.port), _DESTINATION), "Zone": ""}
-        head = pack({"DestAddr": where, "DestName": message.node})
+        hops = write_fields((message.hops,), _HOPS) if message.hops else {}
+        head = pack({"DestAddr": where, "DestName": message.node, **hops})
         return bytes((SerfType.RELAY,)) + head + message.message
     return _MESSAGES.emit(message)
 
@@ -238,7 +244,8 @@ def _parse_relay(data: bytes) -> Relay:
     if not isinstance(head, dict):
         raise GossipMessageError("serf: Relay: expected a map")
     ip, port = read_fields(head.get(b"DestAddr"), _DESTINATION, "Relay")
-    return Relay(ip, port, _name(head.get(b"DestName", b"")), data[unpacker.tell() :])
+    (hops,) = read_fields(head, _HOPS, "Relay")
+    return Relay(ip, port, _name(head.get(b"DestName", b"")), data[unpacker.tell() :], hops)
 
 
 def parse_state(data: bytes) -> SerfState:

@@ -1,4 +1,4 @@
-"""serf's queries: requests to all members, with responses sent directly to the origin.
+"""serf's queries: requests to all members, with responses sent only to the origin.
 
 A member handles serf's internal queries, whose names begin with ``_serf_``: ping, name conflict
 resolution and key management.  With a relay factor a response is also sent through other members,
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import KeysChanged, QueryReceived, QueryResponded
-from podwire.agents.gossip.core.messages import User
 from podwire.agents.gossip.core.msgpack_fields import pack, unpack
 from podwire.agents.gossip.core.serf.clock import LamportClock
 from podwire.agents.gossip.core.serf.messages import (
@@ -44,7 +43,6 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.keyring import KeyRing
-    from podwire.agents.gossip.core.messages import Message
     from podwire.agents.gossip.core.streams import MemberRecord
 
 # Queries that are remembered, so that each is handled once; serf's buffer has as many.
@@ -76,7 +74,9 @@ class QueryMember(Protocol):
 
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]: ...
 
-    def send(self, ip: int, port: int, *messages: Message) -> None: ...
+    def unicast(self, ip: int, port: int, payload: bytes) -> None: ...
+
+    def send_to_all_nodes(self, payload: bytes) -> None: ...
 
     def broadcast(self, payload: bytes) -> None: ...
 
@@ -157,6 +157,7 @@ class Queries:
         while len(self._own) > REMEMBERED:
             del self._own[next(iter(self._own))]
         self.received(query, data, now)
+        self._member.send_to_all_nodes(data)
         return key, timeout_s
 
     def answered(self, response: QueryResponse) -> None:
@@ -215,12 +216,12 @@ class Queries:
             self.answered(response)
             return
         data = emit_serf(response)
-        self._member.send(query.ip, query.port, User(data))
+        self._member.unicast(query.ip, query.port, data)
         if not 0 < query.relay_factor < len(self._member.members()):
             return
-        relay = User(emit_serf(Relay(query.ip, query.port, query.source, data)))
+        relay = emit_serf(Relay(query.ip, query.port, query.source, data))
         for helper in self._member.choose(query.relay_factor, besides=query.source):
-            self._member.send(helper.ip, helper.port, relay)
+            self._member.unicast(helper.ip, helper.port, relay)
 
     def _answer_serf(self, query: Query) -> bytes | None:
         if query.name == CONFLICT:

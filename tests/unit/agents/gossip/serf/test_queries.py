@@ -62,8 +62,11 @@ class Member:
     def choose(self, count, *, besides=""):
         return [other for other in self.records[1:] if other.name != besides][:count]
 
-    def send(self, ip, port, message) -> None:
-        self.sent.append((ip, parse_serf(message.payload)))
+    def unicast(self, ip, port, payload) -> None:
+        self.sent.append((ip, parse_serf(payload)))
+
+    def send_to_all_nodes(self, payload) -> None:
+        """The members form a full mesh."""
 
     def broadcast(self, payload) -> None:
         self.broadcasts.append(parse_serf(payload))
