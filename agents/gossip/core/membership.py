@@ -418,7 +418,9 @@ class Membership:
         if ping.is_link_test:
             via = ip if ping.via == self.own.ip else ping.via
             messages = [emit_message(Ack(ping.seq)), *map(emit_message, notice)]
-            self._outbox.send_exactly(ip, port, messages, via=via, family=ping.family)
+            self._outbox.send_exactly(
+                ip, port, messages, via=via, family=ping.family, is_full_sized=ping.is_full_sized
+            )
         else:
             self.send(ip, port, Ack(ping.seq, self._ack_payload()), *notice)
         if self._router is not None:

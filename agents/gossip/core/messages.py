@@ -51,6 +51,7 @@ class Ping(NamedTuple):
     same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
     ``digest`` summarizes the sender's link-state graph.  ``is_alarm`` asks the receiver to test all
     of its links.  With ``via``, a ``requester`` is the sender, which hears nothing from ``node``.
+    A ping in a tunnel that ``is_full_sized`` has been padded, and asks for the same for its ack.
     """
 
     seq: int
@@ -64,6 +65,7 @@ class Ping(NamedTuple):
     family: int = 0
     digest: int = 0
     is_alarm: bool = False
+    is_full_sized: bool = False
 
 
 class IndirectPing(NamedTuple):
@@ -150,6 +152,7 @@ _TYPES: Final[dict[int, Any]] = {
             number("Family", 8)._replace(optional=True),
             number("Digest", 32)._replace(optional=True),
             truth("Alarm")._replace(optional=True),
+            truth("Full")._replace(optional=True),
         ),
     ),
     MessageType.INDIRECT_PING: (

@@ -31,6 +31,10 @@ _PROBLEMS: Final = {
     ),
     LinkProblem.NO_TUNNEL: ("its tunnel to {} is down", "its tunnels to {} are down"),
     LinkProblem.NO_FORWARDING: ("{} does not relay packets", "{} do not relay packets"),
+    LinkProblem.NO_LARGE_PACKETS: (
+        "its link to {} drops full-sized packets",
+        "its links to {} drop full-sized packets",
+    ),
 }
 
 

@@ -30,7 +30,8 @@ _HEADERS: Final = 5
 class Datagram(NamedTuple):
     """What to send, and where to.
 
-    With ``via``, it is sent through the tunnel of an IP ``family`` to the node at that address.
+    With ``via``, it is sent through the tunnel of an IP ``family`` to the node at that address.  If
+    it ``is_full_sized``, its packet is padded to the largest size that the tunnel takes.
     """
 
     data: bytes
@@ -38,6 +39,7 @@ class Datagram(NamedTuple):
     port: int
     via: int = 0
     family: int = 0
+    is_full_sized: bool = False
 
 
 class Outbox:
@@ -73,7 +75,14 @@ class Outbox:
         self._datagrams.append(Datagram(self._packet(emitted), ip, port))
 
     def send_exactly(
-        self, ip: int, port: int, messages: Sequence[bytes], *, via: int = 0, family: int = 0
+        self,
+        ip: int,
+        port: int,
+        messages: Sequence[bytes],
+        *,
+        via: int = 0,
+        family: int = 0,
+        is_full_sized: bool = False,
     ) -> None:
         """Send messages without any broadcasts, in as many packets as they need."""
         batches: list[list[bytes]] = [[]]
@@ -86,7 +95,8 @@ class Outbox:
             batches[-1].append(message)
             space -= size
         for batch in batches:
-            self._datagrams.append(Datagram(self._packet(batch), ip, port, via, family))
+            packet = self._packet(batch)
+            self._datagrams.append(Datagram(packet, ip, port, via, family, is_full_sized))
 
     def send_to_each(self, members: Iterable[MemberRecord], message: bytes) -> None:
         """Send one message to many members."""

@@ -61,6 +61,11 @@ class Tunnel:
         device = self._linux.link_table.by_name.get(self.name)
         return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
 
+    def current_mtu(self) -> int:
+        """Return the device's MTU, which an administrator may have changed."""
+        device = self._linux.link_table.by_name.get(self.name)
+        return self.mtu if device is None else device.mtu
+
     def send_raw(self, packet: bytes, node: int) -> None:
         """Encapsulate a packet and send it to the node with this address, without any route."""
         self._linux.output(ipip.encapsulate(packet, self._own_ip, node))

@@ -37,6 +37,7 @@ _LINK_PROBLEMS: Final = {
     LinkProblem.LOSSY: "the direct link loses packets",
     LinkProblem.FLAPPING: "the direct link has failed repeatedly",
     LinkProblem.NO_TUNNEL: "the direct link drops the tunnel's packets",
+    LinkProblem.NO_LARGE_PACKETS: "the direct link drops full-sized packets (an MTU black hole)",
 }
 # A line of the status names this many nodes; more with the same first relay share a line.
 MAX_NAMES: Final = 3
@@ -176,6 +177,8 @@ def _why_avoided(membership: Membership, name: str) -> str:
         report = parse_report(reporter.meta) or NO_PROBLEMS
         if other.ip in report.down:
             return _LINK_PROBLEMS[LinkProblem.DOWN]
+        if other.ip in report.no_large_packets:
+            return _LINK_PROBLEMS[LinkProblem.NO_LARGE_PACKETS]
         if other.ip in report.flapping:
             return _LINK_PROBLEMS[LinkProblem.FLAPPING]
         if other.ip in report.lossy:

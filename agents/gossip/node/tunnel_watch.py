@@ -15,7 +15,7 @@ from podwire.agents.gossip.core.links.counters import CorrectedCounters, Reading
 from podwire.agents.gossip.core.links.traffic import ReadingPace
 from podwire.agents.gossip.core.tags import NodeTags
 from podwire.emulator.net.addr import parse_address
-from podwire.emulator.net.wire import ip, udp
+from podwire.emulator.net.wire import ip, ipv4, ipv6, udp
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -120,7 +120,14 @@ class TunnelWatch(asyncio.DatagramProtocol):
         destination = _tunnel_address(self._tags_at(datagram.ip), datagram.family)
         if tunnel is not None and neighbor is not None and source and destination:
             payload = udp.build(source, destination, own.port, datagram.port, datagram.data)
-            tunnel.send_raw(ip.build(source, destination, udp.PROTO, payload), neighbor.ip)
+            flags = 0
+            if datagram.is_full_sized:
+                # UDP ignores what follows its datagram.  Like TCP, the packet forbids fragments.
+                header = ipv4.HEADER_LEN if datagram.family == 4 else ipv6.HEADER_LEN
+                payload = payload.ljust(tunnel.current_mtu() - header, b"\0")
+                flags = ipv4.DF
+            packet = ip.build(source, destination, udp.PROTO, payload, frag=flags)
+            tunnel.send_raw(packet, neighbor.ip)
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
         source = parse_address(addr[0].removeprefix("::ffff:"))

@@ -17,6 +17,7 @@ LINK_PROBLEMS: Final = {
     "lossy": "loses many packets",
     "flapping": "has failed repeatedly",
     "no-tunnel": "passes probes but no tunnel packets",
+    "no-large-packets": "drops full-sized packets (an MTU black hole)",
     "no-forwarding": "leads to a node that does not forward packets",
 }
 

@@ -15,7 +15,7 @@ from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.monitor import LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.policy import LinkPolicy
-from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
+from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
 from tests.support.networks.gossip_values import LAN, drain, node
 
 if TYPE_CHECKING:
@@ -52,6 +52,9 @@ class Neighborhood:
         self.delays: dict[int, float] = {}
         # The routes through tunnels that drop all pings.
         self.blocked: set[Route] = set()
+        # The routes that drop full-sized pings, and the times of all such pings.
+        self.black_holes: set[Route] = set()
+        self.full_sized_at: list[float] = []
         self.accused_by_others: set[int] = set()
 
         self.pings: list[tuple[float, Route]] = []
@@ -75,6 +78,7 @@ class Neighborhood:
             notify_relay=self.notified.append,
             interval_s=1.0,
         )
+        self.sizes = SizeMonitor(self.graph, self.policy, self.links, self._send_sized)
         self._acks: list[tuple[float, int]] = []
         self._counts: Counter[int] = Counter()
 
@@ -116,18 +120,28 @@ class Neighborhood:
 
     def run(self, seconds: float) -> None:
         end = self.now + seconds
-        parts = (self.links, self.tunnels, self.pinger)
+        parts = (self.links, self.tunnels, self.pinger, self.sizes)
         while True:
             ack_at = self._acks[0][0] if self._acks else math.inf
             timer_at = min(part.get_timer() for part in parts)
             self.now = max(self.now, min(ack_at, timer_at, end))
             if ack_at <= self.now:
-                self.pinger.acked(heapq.heappop(self._acks)[1], self.now)
+                _, seq = heapq.heappop(self._acks)
+                self.pinger.acked(seq, self.now)
+                self.sizes.acked(seq, self.now)
             elif timer_at <= self.now:
                 for part in parts:
                     part.handle_timer(self.now)
             else:
                 return
+
+    def _send_sized(self, route: Route, is_full_sized: bool) -> int:
+        seq = self.pinger.next_seq()
+        if is_full_sized:
+            self.full_sized_at.append(round(self.now, 6))
+        if not (is_full_sized and route in self.black_holes):
+            self._send(route, seq)
+        return seq
 
     def _send(self, route: Route, seq: int) -> None:
         self.pings.append((round(self.now, 6), route))

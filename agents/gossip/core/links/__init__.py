@@ -13,7 +13,8 @@ other links (``alarm``).  The test's pings decide:
   third node and neither hears the other, which no stall or moderate delay explains (``witness``).
 - *Up* after several acks in a row (``retests``).  ``policy`` has the timers of both.
 
-``tunnels`` applies the same test to the tunnels and the relays that carry pod packets.
+``tunnels`` applies the same test to the tunnels and the relays that carry pod packets.  It also
+sends full-sized pings where responses are missing; a link that drops only those counts as lossy.
 
 **Cost.**  The fate of every ping goes to the link's ``estimator``, which keeps three values, and
 quantizes them with hysteresis into one ``Cost``:

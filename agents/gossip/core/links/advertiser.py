@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
     from podwire.agents.gossip.core.links.policy import LinkPolicy
-    from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
+    from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
 
 # Every update costs a message to each node, so the pause between two grows with the cluster.
 PAUSE_S: Final = 0.2
@@ -24,7 +24,12 @@ class Advertiser:
     """``report`` is what this node advertises, and ``update_at`` is when ``update`` is due."""
 
     def __init__(
-        self, graph: Graph, policy: LinkPolicy, links: LinkMonitor, tunnels: TunnelMonitor
+        self,
+        graph: Graph,
+        policy: LinkPolicy,
+        links: LinkMonitor,
+        tunnels: TunnelMonitor,
+        sizes: SizeMonitor,
     ) -> None:
         self.report = NO_PROBLEMS
         self.update_at = math.inf
@@ -32,17 +37,18 @@ class Advertiser:
         self._graph = graph
         self._links = links
         self._tunnels = tunnels
+        self._sizes = sizes
         self._changed_at = -math.inf
 
     @property
     def has_changes(self) -> bool:
         """True if the tests have results that ``collect_changes`` has not seen yet."""
-        return self._links.has_changes or self._tunnels.has_changes
+        return self._links.has_changes or self._tunnels.has_changes or self._sizes.has_changes
 
     def collect_changes(self, now: float) -> None:
         """Schedule an update if the tests have new results."""
         if self.has_changes:
-            self._links.has_changes = self._tunnels.has_changes = False
+            self._links.has_changes = self._tunnels.has_changes = self._sizes.has_changes = False
             pause_s = PAUSE_S + PAUSE_EACH_NODE_S * len(self._graph.nodes)
             self.update_at = min(self.update_at, max(now + COLLECT_S, self._changed_at + pause_s))
 
@@ -60,11 +66,20 @@ class Advertiser:
         no_tunnel = tunnels.without_tunnel() - down
         costs = links.costs().items()
         flapping = frozenset(peer for peer, cost in costs if cost.is_flapping) - down - no_tunnel
+        black_holes = self._sizes.black_holes() - down - no_tunnel
         lossy = flapping | ({peer for peer, cost in costs if cost.is_lossy} - down - no_tunnel)
+        lossy |= black_holes
         no_forwarding = tunnels.not_forwarding() - down - no_tunnel - lossy
         slow = frozenset(peer for peer, cost in costs if cost.is_slow) - down
         report = Report(
-            down, lossy, no_tunnel, no_forwarding, slow, flapping, self._round_trips(down)
+            down,
+            lossy,
+            no_tunnel,
+            no_forwarding,
+            slow,
+            flapping,
+            black_holes,
+            self._round_trips(down),
         )
         if report == self.report:
             return False

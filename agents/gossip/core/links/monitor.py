@@ -234,6 +234,10 @@ class LinkMonitor:
         self._link(address).estimate.start_probation(now)
         self.check(address, now)
 
+    def charge_ping(self) -> None:
+        """Count a ping of another monitor against the sampler's budget."""
+        self._sampler.charge_ping()
+
     def neighbor_is_busy(self, address: int, now: float) -> None:
         """Take note that a neighbor has been sent pod packets."""
         self._link(address).used_at = now

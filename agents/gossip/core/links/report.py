@@ -49,13 +49,16 @@ class LinkProblem(enum.StrEnum):
     NO_FORWARDING = "no-forwarding"
     # The link has failed repeatedly, and has not been stable for long since.
     FLAPPING = "flapping"
+    # Small packets pass the tunnel, but full-sized ones do not: an MTU black hole.
+    NO_LARGE_PACKETS = "no-large-packets"
 
 
 class Report(NamedTuple):
     """The addresses of the neighbors with each problem.
 
     ``slow`` links stay in use, and only extend the time to refute a suspicion.  ``flapping`` links
-    are also listed as ``lossy``, so nodes that do not know the word compute the same paths.
+    and those with ``no_large_packets`` are also listed as ``lossy``, so nodes that do not know
+    those words compute the same paths.
     ``round_trips`` has milliseconds by address, and is None if the node does not route by latency.
     """
 
@@ -65,6 +68,7 @@ class Report(NamedTuple):
     no_forwarding: frozenset[int] = frozenset()
     slow: frozenset[int] = frozenset()
     flapping: frozenset[int] = frozenset()
+    no_large_packets: frozenset[int] = frozenset()
     round_trips: Mapping[int, int] | None = None
 
     def groups(self) -> dict[str, frozenset[int]]:
@@ -78,11 +82,11 @@ class Report(NamedTuple):
 
     def problems(self) -> dict[int, LinkProblem]:
         """Return the problem of each listed address."""
-        groups = (self.down, self.lossy, self.no_tunnel, self.no_forwarding, self.flapping)
+        groups = self.groups()
         return {
             address: problem
-            for problem, addresses in zip(LinkProblem, groups, strict=True)
-            for address in sorted(addresses)
+            for problem in LinkProblem
+            for address in sorted(groups[problem.name.lower()])
         }
 
     def avoids(self, address: int) -> bool:
@@ -186,10 +190,7 @@ def _parse_words(text: str) -> Report:
             round_trips = dict(zip(addresses, times, strict=True))
         else:
             found[kind] = frozenset(addresses)
-    down, lossy, no_tunnel, no_forwarding, slow, flapping = (
-        found.get(kind, frozenset()) for kind in _WORDS
-    )
-    return Report(down, lossy, no_tunnel, no_forwarding, slow, flapping, round_trips)
+    return Report._make([*(found.get(kind, frozenset()) for kind in _WORDS), round_trips])
 
 
 def _parse_block(block: str) -> Iterator[int]:

@@ -19,7 +19,7 @@ from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.report import parse_report, with_report
 from podwire.agents.gossip.core.links.traffic import TrafficWatch
-from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
+from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
 from podwire.agents.gossip.core.member import GONE, emit_alive
 from podwire.agents.gossip.core.messages import Ping, Suspect, emit_message
 from podwire.agents.gossip.core.streams import MemberState
@@ -97,10 +97,12 @@ class Router:
             notify_relay=self._notify_relay,
             interval_s=interval_s,
         )
+        self._sizes = SizeMonitor(graph, policy, self._links, self._ping_tunnel)
+        self._tests_sizes = settings.complete_detours  # False in replay files before 0.7.0
         self._flooding = Flooding(graph, self._links, policy)
         self._digests = Digests(graph, policy, rng)
         self._merges = Merges(graph, self._links, policy)
-        self._advertiser = Advertiser(graph, policy, self._links, self._tunnels)
+        self._advertiser = Advertiser(graph, policy, self._links, self._tunnels, self._sizes)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
         self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
@@ -306,6 +308,7 @@ class Router:
     def acked(self, seq: int, now: float) -> None:
         """Handle the ack of a ping that the router sent."""
         self._pinger.acked(seq, now)
+        self._sizes.acked(seq, now)
 
     def observe_traffic(
         self, counters: Mapping[str, tuple[int, int]], family: int, now: float
@@ -319,6 +322,8 @@ class Router:
         busy, unbalanced, long_unbalanced, silent = self._traffic[family].observe(by_address, now)
         for address in unbalanced:
             self.knowledge.neighbor_is_unbalanced(address, now)
+            if self._tests_sizes:
+                self._sizes.neighbor_is_unbalanced(address, family, now)
         for address in long_unbalanced:
             self._links.watch(address, now)
         for address in busy:
@@ -331,16 +336,23 @@ class Router:
 
     # -- outputs -----------------------------------------------------------------------------------
 
-    def _ping(self, route: Route, seq: int, requester: str = "") -> None:
+    def _ping(
+        self, route: Route, seq: int, requester: str = "", *, is_full_sized: bool = False
+    ) -> None:
         target = self._graph.nodes.get(route.target) or self._graph.failed.get(route.target)
         if target is None:
             return
         own = self._table.own
         ping = Ping(seq, target.name, own.ip, own.port, own.name, requester, is_link_test=True)
         if route.via:
-            message = emit_message(ping._replace(via=route.via, family=route.family))
+            ping = ping._replace(via=route.via, family=route.family, is_full_sized=is_full_sized)
             self._outbox.send_exactly(
-                target.ip, target.port, [message], via=route.via, family=route.family
+                target.ip,
+                target.port,
+                [emit_message(ping)],
+                via=route.via,
+                family=route.family,
+                is_full_sized=is_full_sized,
             )
             return
         if target.ip in self._digest_targets:
@@ -355,6 +367,11 @@ class Router:
         if self._alarm.report and self._links.is_sweeping:
             messages.append(self._alarm.report)
         self._outbox.send_exactly(target.ip, target.port, messages)
+
+    def _ping_tunnel(self, route: Route, is_full_sized: bool) -> int:
+        seq = self._pinger.next_seq()
+        self._ping(route, seq, is_full_sized=is_full_sized)
+        return seq
 
     def _notify_relay(self, route: Route) -> None:
         relay, target = self._graph.nodes.get(route.via), self._graph.nodes.get(route.target)
@@ -377,6 +394,7 @@ class Router:
             self._alarm.get_timer(),
             self._links.get_timer(),
             self._tunnels.get_timer(),
+            self._sizes.get_timer(),
             self._flooding.send_at,
             self._digests.send_at,
             self._merges.next_at,
@@ -405,6 +423,7 @@ class Router:
         self._links.handle_timer(now)
         self._tunnels.handle_timer(now)
         self._pinger.handle_timer(now)
+        self._sizes.handle_timer(now)
         if self._merges.next_at <= now and (partner := self._merges.take(now)) is not None:
             self._exchange_state(partner.ip, partner.port, now)
         if self._advertiser.update_at <= now:

@@ -79,6 +79,10 @@ class Sampler:
         if self._followed.pop(link, None) is not None:
             self.review_at = now
 
+    def charge_ping(self) -> None:
+        """Pay for a ping that the sampler has not requested."""
+        self._saved -= 1
+
     def review(self, now: float) -> None:
         """Update the costs, and request the pings that are due."""
         for link in list(self._followed):

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 _FLAPPING: Final = "flapping"
 _NO_FORWARDING: Final = "no-forwarding"
+_NO_LARGE_PACKETS: Final = "no-large-packets"
 _NO_TUNNEL: Final = "no-tunnel"
 # The predicates of ``LINK_PROBLEMS`` for several links.
 _PLURAL_PROBLEMS: Final = {
@@ -38,6 +39,7 @@ _PLURAL_PROBLEMS: Final = {
     "lossy": "lose many packets",
     _FLAPPING: "have failed repeatedly",
     _NO_TUNNEL: "pass probes but no tunnel packets",
+    _NO_LARGE_PACKETS: "drop full-sized packets (MTU black holes)",
 }
 # Any other problem breaks both the traffic of pods and the exchange of routes.
 _BREAKS: Final = {_NO_TUNNEL: Breaks.PODS, _NO_FORWARDING: Breaks.NOTHING}

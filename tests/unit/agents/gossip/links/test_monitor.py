@@ -363,7 +363,7 @@ def test_on_a_busy_host_no_link_counts_as_very_slow() -> None:
 
 
 def advertiser_of(near: Neighborhood) -> Advertiser:
-    return Advertiser(near.graph, near.policy, near.links, near.tunnels)
+    return Advertiser(near.graph, near.policy, near.links, near.tunnels, near.sizes)
 
 
 def test_changes_are_collected_for_5_ms_and_updates_keep_a_pause() -> None:

@@ -20,8 +20,8 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 FIRST = parse_ip("127.5.1.1")
 TAGS = NodeTags(parse_ip("172.17.4.201"), (Prefix.parse("10.244.0.0/24"),), 8472, 8473)
 META = TAGS.emit()
-# A flapping link is also lossy.
-DISJOINT_PROBLEMS = [problem for problem in LinkProblem if problem is not LinkProblem.FLAPPING]
+ALSO_LOSSY = (LinkProblem.FLAPPING, LinkProblem.NO_LARGE_PACKETS)
+DISJOINT_PROBLEMS = [problem for problem in LinkProblem if problem not in ALSO_LOSSY]
 
 
 def test_a_node_starts_with_the_report_that_all_links_work() -> None:
