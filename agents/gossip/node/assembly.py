@@ -414,8 +414,8 @@ class GossipNode(NodeNetwork):
         return self._member.next_hops
 
     def detour_reasons(self) -> Mapping[str, str]:
-        """The round trips of the detours that latency has chosen."""
-        return {name: str(path) for name, path in self._member.fastest_paths.items()}
+        """See ``NodeNetwork``."""
+        return reports.detour_reasons(self._member)
 
     def link_problems(self) -> Mapping[str, str]:
         """What this node advertises about its links, by the name of the peer."""

@@ -147,6 +147,16 @@ def metric_faults(membership: Membership, running_s: float) -> list[str]:
     ]
 
 
+def detour_reasons(membership: Membership) -> dict[str, str]:
+    """Return the reasons for the detours around links that an ordinary ping would find working."""
+    reasons = {name: str(path) for name, path in membership.fastest_paths.items()}
+    black_hole = _LINK_PROBLEMS[LinkProblem.NO_LARGE_PACKETS]
+    for name in membership.next_hops:
+        if _why_avoided(membership, name) == black_hole:
+            reasons[name] = black_hole
+    return reasons
+
+
 def _is_shortcut(membership: Membership, name: str) -> bool:
     """True if a node's direct link is good, and relays are just faster; that is no fault."""
     path = membership.fastest_paths.get(name)
