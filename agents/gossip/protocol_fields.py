@@ -64,6 +64,11 @@ DESCRIPTIONS: Final[Mapping[str, str]] = {
         "With `hops`, packets take the path with the fewest relays. With `latency`, they take the "
         "one with the shortest measured round trip, which needs the behavior `podwire`."
     ),
+    "rerouteNodeTraffic": (
+        "Packets for a node's own address take every detour that those for its pods take. By "
+        "default, they take one only where `topology` lacks the link. A node that shares its "
+        "address with the control plane or etcd is excluded. It needs the behavior `podwire`."
+    ),
 }
 
 
@@ -94,6 +99,7 @@ def read_settings(fields: Fields, profile: GossipSettings) -> GossipSettings:
         extensions=fields.choice("behavior", "podwire", ("podwire", "memberlist")) == "podwire",
         flap_hold_down_s=_duration(fields, "flapHoldDown", profile.flap_hold_down_s, 0.0),
         metric=fields.choice("metric", profile.metric, ("hops", "latency")),
+        reroutes_node_traffic=fields.boolean("rerouteNodeTraffic", default=False),
     )
     _check_routing_fields(fields, settings, profile)
     _check_probe_timeout(fields, settings)
@@ -107,6 +113,7 @@ def _check_routing_fields(
     changed = {
         "flapHoldDown": settings.flap_hold_down_s != profile.flap_hold_down_s,
         "metric": settings.metric != profile.metric,
+        "rerouteNodeTraffic": settings.reroutes_node_traffic,
     }
     for name, is_changed in changed.items():
         if is_changed and not settings.extensions:

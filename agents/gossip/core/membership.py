@@ -243,6 +243,11 @@ class Membership:
         return {} if self._router is None else self._router.next_hops
 
     @property
+    def is_full_mesh(self) -> bool:
+        """True if no node reports anything that could cause a detour."""
+        return self._router is None or self._router.is_full_mesh
+
+    @property
     def fastest_paths(self) -> Mapping[str, FastestPath]:
         """The round trips of those detours that the metric ``latency`` has chosen."""
         return {} if self._router is None else self._router.fastest_paths

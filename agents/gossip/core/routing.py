@@ -59,6 +59,13 @@ def _note(node: str, relay: str) -> str:
     return f"pods of {node}, through {relay}: the direct link is missing, broken or lossy"
 
 
+class NodeIps(NamedTuple):
+    """A node's own addresses; ``ip6`` is 0 without IPv6."""
+
+    ip: int
+    ip6: int
+
+
 class _Node(NamedTuple):
     """What a node's Meta means for the routes; ``subnets`` are those that are accepted."""
 
@@ -68,6 +75,7 @@ class _Node(NamedTuple):
     rejected: tuple[Prefix, ...] = ()
     subnet6: Prefix | None = None
     since_ms: int | None = None
+    ip6: int = 0
 
 
 _NO_NODE: Final = _Node(b"", 0, ())
@@ -85,7 +93,8 @@ def _read_node(meta: bytes, pod_cidr: Prefix, length: int) -> _Node | None:
             accepted.append(subnet)
         else:
             rejected.append(subnet)
-    return _Node(meta, tags.ip, tuple(accepted), tuple(rejected), tags.pods6, tags.since_ms)
+    subnets = tuple(accepted), tuple(rejected)
+    return _Node(meta, tags.ip, *subnets, tags.pods6, tags.since_ms, tags.ip6)
 
 
 @shared
@@ -259,6 +268,10 @@ class PodRoutes:
         """The node that gets the packets for a node's pods; "" without a route."""
         routes = map(self._routes.get, self._nodes.get(name, _NO_NODE).subnets)
         return next((each.relay or name for each in routes if each and each.node == name), "")
+
+    def other_nodes(self) -> dict[str, NodeIps]:
+        """Return the addresses of the other nodes that are not gone, by their names."""
+        return {name: NodeIps(ip, self._nodes[name].ip6) for ip, name in self.names.items()}
 
     def owner_of_tunnel_address(self, address: int) -> str:
         """Return the node whose subnet starts with this address, or "" if there is none."""

@@ -42,6 +42,8 @@ class GossipSettings:
     metric: str = "hops"
     # False only for the runs of replay files before 0.7.0; see ``Behavior.complete_detours``.
     complete_detours: bool = True
+    # Packets for a node's own address also avoid broken links, and not only missing ones.
+    reroutes_node_traffic: bool = False
 
     @property
     def measures_latency(self) -> bool:

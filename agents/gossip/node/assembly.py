@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.agents.gossip.node.keys import KeyFile
+    from podwire.agents.gossip.node.node_detours import NodeDetours
     from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
@@ -98,6 +99,13 @@ class GossipNode(NodeNetwork):
         # memberlist has no relays, and so no use for the topology.
         self._graph = graph = config.topology.graph if network.settings.extensions else None
         self._unlinked = frozenset(graph.unlinked_from(config.name) if graph else ())
+        self._node_detours: NodeDetours | None = None
+        settings = network.settings
+        # Replay files before 0.7.0 route no node addresses.
+        if settings.complete_detours and (graph is not None or settings.reroutes_node_traffic):
+            from podwire.agents.gossip.node import node_detours
+
+            self._node_detours = node_detours.NodeDetours(config, settings, self._dataplane)
         initial = initial_members(planned_nodes, network, versions, graph, config.shared_host)
         self._log = EventLog(self._env, config.gateway)
         self._addresses: NodeAddresses = NodeAddresses(
@@ -399,6 +407,8 @@ class GossipNode(NodeNetwork):
         self._routes.set_next_hops(self._member.next_hops)
         self._routes.set_reasons(self.detour_reasons())
         self._dataplane.change_routes(self._routes.take_changes())
+        if self._node_detours is not None:
+            self._node_detours.update(self._member, self._routes)
         self._member.notify()
         for subnet, owner in self._routes.lost:
             self._subnets.leave(subnet, owner, self._now())

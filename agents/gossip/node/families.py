@@ -9,7 +9,9 @@ from podwire.agents.gossip.node.dataplane import Dataplane, Tunnel
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.agents.gossip.core.routing import PodRoute
+    from podwire.agents.gossip.core.node_routes import NodeHops
+    from podwire.agents.gossip.core.routing import NodeIps, PodRoute
+    from podwire.agents.gossip.node.node_traffic import NodeTraffic
     from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.control.wants import Wants
@@ -21,6 +23,9 @@ class Dataplanes:
 
     def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         self._network = network
+        self._machine = machine
+        # Empty until a node's address first needs a route.
+        self._node_traffic: list[NodeTraffic] = []
         linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
         if 4 in network.ip_families:
             tunnels[4] = Tunnel(linux, machine.nic, machine.config.ip)
@@ -43,9 +48,12 @@ class Dataplanes:
     def repair(self) -> None:
         for plane in self._planes.values():
             plane.repair()
+        for traffic in self._node_traffic:
+            traffic.repair()
 
     def wants(self, address_of: Callable[[str], int]) -> list[Wants]:
-        return [plane.wants(address_of) for plane in self._planes.values()]
+        of_pods = [plane.wants(address_of) for plane in self._planes.values()]
+        return [*of_pods, *(traffic.wants() for traffic in self._node_traffic)]
 
     def in_use(self, subnets: tuple[Prefix, ...]) -> list[Prefix]:
         """Return the subnets from which the pods of a node with ``subnets`` get addresses."""
@@ -59,6 +67,19 @@ class Dataplanes:
     def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
         for version, plane in self._planes.items():
             plane.set_subnets(self._of_family(version, subnets))
+
+    def route_nodes(self, hops: NodeHops, nodes: Mapping[str, NodeIps]) -> None:
+        """Route the nodes' own addresses.  They always have IPv4, which VXLAN can carry too."""
+        if hops.relayed and not self._node_traffic:
+            from podwire.agents.gossip.node.node_traffic import NodeTraffic
+
+            tunnels = self.tunnels if 4 in self.tunnels else {4: self.tunnels[6], **self.tunnels}
+            self._node_traffic = [
+                NodeTraffic(version, tunnel, self._network, self._machine)
+                for version, tunnel in tunnels.items()
+            ]
+        for traffic in self._node_traffic:
+            traffic.update(hops, nodes)
 
     def change_routes(self, changes: Mapping[Prefix, PodRoute | None]) -> None:
         if 4 in self._planes:

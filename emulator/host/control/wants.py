@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.node_state import Session, SharedSettings, Tunnel
     from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.ip.rules import Rule
 
 FORWARDING: Final = ("net.ipv4.ip_forward", 1)
 # The error of a session that the user has disabled.
@@ -41,7 +42,7 @@ class WantedDevice(NamedTuple):
 
 
 class WantedRoute(NamedTuple):
-    """A route of the main table to the pods of the node at ``peer``, or to the local ``pod``.
+    """A route to the node at ``peer`` or its pods, or to the local ``pod``.
 
     ``problem`` is the reason why the daemon cannot install it.
     """
@@ -50,6 +51,13 @@ class WantedRoute(NamedTuple):
     peer: int = 0
     pod: int = 0
     problem: str = ""
+
+
+class WantedRule(NamedTuple):
+    """A routing rule of an IP version."""
+
+    rule: Rule
+    version: int = 4
 
 
 class WantedVtep(NamedTuple):
@@ -80,7 +88,8 @@ class Wants(NamedTuple):
     """What one daemon wants, and its sessions.
 
     ``restart`` is the command that makes it program everything again.  ``tunnels`` are only those
-    that do not follow from ``routes``.
+    that do not follow from ``routes``, which are in the main table.  ``policy_routes`` are in the
+    tables that ``rules`` select.
     """
 
     daemon: str
@@ -94,6 +103,8 @@ class Wants(NamedTuple):
     sessions: Sequence[Session] = ()
     tunnels: Sequence[Tunnel] = ()
     shared: SharedSettings | None = None
+    policy_routes: Sequence[WantedRoute] = ()
+    rules: Sequence[WantedRule] = ()
 
 
 def restart_command(unit: str) -> str:

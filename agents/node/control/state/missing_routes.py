@@ -76,6 +76,7 @@ def route_differences(
                     device=route.dev,
                 ),
             )
+        yield from ((wants.daemon, each) for each in _policy_differences(ns, wants, lost))
     for layer in ns.layers():
         version = layer.family.version
         own = {dst: each for dst, each in installed.items() if dst.version == version}
@@ -85,6 +86,22 @@ def route_differences(
             sources = {ip for ip in pods if ip_version(ip) == version}
             sources |= {each.ip for each in ns.addrs(version=version) if each.scope == "global"}
             yield from _shadowing_rules(layer.policy, own, sorted(sources))
+
+
+def _policy_differences(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
+    """Yield the rules that a daemon lacks, and the routes that it lacks in their tables."""
+    for rule, version in wants.rules:
+        if rule not in ns.routing_policy(version).rules:
+            text = f"{rule.pref}: {rule.text()}"
+            yield Difference("ip-rule", str(rule.dst), text, "", wants.restart, table=rule.table)
+    for route, peer, _, _ in wants.policy_routes:
+        table = ns.tables(route.dst.version).get(route.table)
+        present = [] if table is None else table.at(route.dst)
+        if route.dev not in lost and not (present and _leads_as(present[0], route)):
+            text = f"{_text(route)} table {route.table}"
+            found = f"{_text(present[0])} table {route.table}" if present else ""
+            difference = Difference("route", str(route.dst), text, found, wants.restart, peer)
+            yield difference._replace(device=route.dev, table=route.table)
 
 
 def replace_command(route: Route) -> str:
@@ -196,7 +213,8 @@ def foreign_routing(ns: NetNs, everything: Sequence[Wants], version: int) -> Ite
         from podwire.emulator.net.stack.ip.rules import default_rules
 
         everywhere, defaults = "0.0.0.0/0" if version == 4 else "::/0", default_rules(version)
-        for rule in (each for each in policy.rules if each not in defaults):
+        known = {*defaults, *(each.rule for wants in everything for each in wants.rules)}
+        for rule in (each for each in policy.rules if each not in known):
             prefix = str(rule.dst) if rule.dst.length and not rule.invert else everywhere
             text, repair = f"{rule.pref}: {rule.text()}", _rule_command("del", rule, version)
             yield Difference("foreign-rule", prefix, "", text, repair, table=rule.table)

@@ -18,6 +18,8 @@ def wants_of_version(wants: Wants, version: int) -> Wants:
     return wants._replace(
         devices=[*filter(None, devices)],
         routes=[each for each in wants.routes if each.route.dst.version == version],
+        policy_routes=[each for each in wants.policy_routes if each.route.dst.version == version],
+        rules=[each for each in wants.rules if each.version == version],
         vteps=[each for each in wants.vteps if ip_version(each.ip) == version],
         sysctls=[each for each in wants.sysctls if version_of_sysctl(each[0]) in (0, version)],
         chains=[each for each in wants.chains if each.version == version],

@@ -1,0 +1,41 @@
+"""Keeps the routes to the nodes' own addresses in step with the paths, while any are needed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.gossip.core.node_routes import NodeRouting
+
+if TYPE_CHECKING:
+    from podwire.agents.gossip.core.membership import Membership
+    from podwire.agents.gossip.core.routing import NodeIps, PodRoutes
+    from podwire.agents.gossip.core.settings import GossipSettings
+    from podwire.agents.gossip.node.families import Dataplanes
+    from podwire.agents.pod_network.node_config import NodeConfig
+
+
+class NodeDetours:
+    """Applies the decisions of ``NodeRouting`` to the kernel."""
+
+    def __init__(self, config: NodeConfig, settings: GossipSettings, kernel: Dataplanes) -> None:
+        graph = config.topology.graph
+        servers = {each.runs_on for each in config.topology.of_kind("server") if each.runs_on}
+        self._routing = NodeRouting(
+            config.name,
+            frozenset(graph.unlinked_from(config.name) if graph else ()),
+            has_gaps=graph is not None and 2 * len(graph.links) < graph.nodes * (graph.nodes - 1),
+            reroutes=settings.reroutes_node_traffic,
+            servers=frozenset(servers),
+        )
+        self._kernel = kernel
+        # What the kernel's routes were last computed from.
+        self._nodes: dict[str, NodeIps] = {}
+        self._next_hops: dict[str, str] = {}
+
+    def update(self, member: Membership, routes: PodRoutes) -> None:
+        """Follow a change of the members or the paths."""
+        is_needed = self._routing.is_needed(is_full_mesh=member.is_full_mesh)
+        nodes = routes.other_nodes() if is_needed else {}
+        if nodes != self._nodes or member.next_hops != self._next_hops:
+            self._nodes, self._next_hops = nodes, dict(member.next_hops)
+            self._kernel.route_nodes(self._routing.hops(nodes, self._next_hops), nodes)
