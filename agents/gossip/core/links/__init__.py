@@ -34,7 +34,8 @@ SWIM: ``knowledge`` keeps its probes off broken links, and ``accusations`` corre
 
 1. A healthy, idle mesh sends and computes nothing for routing, unless paths follow latency.
 2. A late ack is an ack: delay is never counted as loss or as an outage.
-3. SWIM broadcasts the death of a few nodes, which causes no link report.
+3. SWIM broadcasts the death of a few nodes.  That causes a link report only at a neighbor that used
+   one as a relay, or has no witness for its link.
 4. Loss is advertised only if another link is clean, because a detour would multiply uniform loss.
 5. A cost never disconnects: a link that is up serves if there is no better path.
 6. Nodes with the same reports choose the same paths, in both directions.

@@ -3,6 +3,10 @@
 The views of two nodes can differ for long if a partition has separated them or a link loses
 packets.  SWIM ignores an outdated message, and leaves its sender's mistake to chance.  Here the
 sender is corrected, and every neighbor of a suspect asks it directly.
+
+A relay that dies is reported at first only by the neighbor that sent it packets, and the next best
+path may reach it over another link.  So paths avoid a node, like a suspect, from a new report of a
+link to it until it reports that link too.
 """
 
 from __future__ import annotations
@@ -10,6 +14,8 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.gossip.core.links.monitor import FRESH_TIMEOUTS, MAX_WITHHELD
+from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.member import emit_alive
 from podwire.agents.gossip.core.messages import Suspect, emit_message
 
@@ -44,6 +50,9 @@ class Accusations:
         self._interval_s = settings.probe_interval_s
         # Half of the shortest suspicion.
         self._refutation_s = settings.suspicion_s(1, expected=0, confirmations=0) / 2
+        self._policy = LinkPolicy.of(settings)
+        # Until when the report of a link, by its reporter and peer, may mean the peer's death.
+        self._fresh_reports: dict[tuple[int, int], float] = {}
 
     def doubts(self, death: Dead, now: float) -> bool:
         """True if the report of a node's death counts only as a suspicion.
@@ -90,9 +99,21 @@ class Accusations:
         if self._graph.is_peer(sender):
             self._outbox.send_exactly(sender, self._graph.nodes[sender].port, [message])
 
+    def links_reported(self, reporter: int, peers: frozenset[int], now: float) -> None:
+        """Take note of the links that a node has just added to those it reports as down."""
+        if self._policy.hurries_detours and len(peers) <= MAX_WITHHELD:
+            for peer in peers:
+                self._fresh_reports[reporter, peer] = now + FRESH_TIMEOUTS * self._policy.timeout_s
+
     def avoided_relays(self, now: float) -> tuple[set[int], float]:
-        """Return the suspects that paths should avoid, and when the next one will be added."""
-        avoided, next_at = set(), math.inf
+        """Return the nodes that paths should avoid, and when that changes next."""
+        self._fresh_reports = {
+            link: until
+            for link, until in self._fresh_reports.items()
+            if now < until and self._graph.is_disputed(*link)
+        }
+        avoided = {peer for _, peer in self._fresh_reports}
+        next_at = min(self._fresh_reports.values(), default=math.inf)
         for address in self._graph.suspected:
             suspicion = self._table.suspicion(self._graph.nodes[address].name)
             if suspicion is None or suspicion.since + AVOID_AFTER_S <= now:

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 # Updates wait this long to share packets with later ones, and longer in a large cluster.
 BATCH_S: Final = 0.005
 BATCH_EACH_NODE_S: Final = 0.0002
+# After this time without a flood, an update is passed on at once: the waits would add up on a ring.
+QUIET_S: Final = 0.1
 # On a busy host, a flood is followed by this pause for each neighbor and each point of extra
 # patience.  A relay gets no more CPU time than other nodes, so it must send fewer, fuller packets.
 BUSY_PAUSE_EACH_TARGET_S: Final = 0.003
@@ -50,7 +52,7 @@ class Flooding:
         self._graph = graph
         self._links = links
         self._policy = policy
-        self._paused_until = -math.inf
+        self._paused_until = self._sent_at = -math.inf
         self._updates: dict[str, _Update] = {}
         # The last update about each member that has been handled.
         self._recent: dict[str, _Update] = {}
@@ -70,15 +72,17 @@ class Flooding:
         self._recent.pop(about, None)
         expires_at = now + KEEP_S * self._policy.patience
         self._updates[about] = _Update(message, sender, also_to, expires_at)
-        self._send_soon(now)
+        is_relayed = sender != self._graph.own and not self._graph.is_full_mesh
+        is_first = now - self._sent_at > QUIET_S and not self._links.is_sweeping
+        self._send_soon(now, at_once=is_relayed and is_first and self._policy.hurries_detours)
 
     def link_answered(self, neighbor: int, now: float) -> None:
         """Send the updates that were held back for a neighbor."""
         if neighbor in self._held:
             self._send_soon(now)
 
-    def _send_soon(self, now: float) -> None:
-        delay_s = BATCH_S + BATCH_EACH_NODE_S * len(self._graph.nodes)
+    def _send_soon(self, now: float, *, at_once: bool = False) -> None:
+        delay_s = 0.0 if at_once else BATCH_S + BATCH_EACH_NODE_S * len(self._graph.nodes)
         self.send_at = min(self.send_at, max(now + delay_s, self._paused_until))
 
     def take(self, now: float) -> list[tuple[int, list[bytes]]]:
@@ -97,7 +101,7 @@ class Flooding:
         self._held = {target: outgoing.pop(target) for target in in_doubt}
         self._updates, self.send_at = {}, math.inf
         pause_s = BUSY_PAUSE_EACH_TARGET_S * len(outgoing) * (self._policy.patience - 1)
-        self._paused_until = now + pause_s
+        self._sent_at, self._paused_until = now, now + pause_s
         return [
             (target, list(outgoing[target].values()))
             for target in sorted(outgoing)

@@ -142,6 +142,14 @@ class Graph:
         """True unless one of two live nodes reports their link as down."""
         return other not in self.report(one).down and one not in self.report(other).down
 
+    def down_links_of(self, address: int) -> frozenset[int]:
+        """Return the peers whose links a node reports as down; none unless it is live."""
+        return self._reports.get(address, NO_PROBLEMS).down
+
+    def is_disputed(self, reporter: int, peer: int) -> bool:
+        """True if a node reports a link as down, and its peer could do so too, but does not."""
+        return peer in self.down_links_of(reporter) and not self._reports_as_down(peer, reporter)
+
     def is_clean(self, one: int, other: int) -> bool:
         """True if two nodes are live, and neither reports a problem of their link."""
         if one not in self.nodes or other not in self.nodes:

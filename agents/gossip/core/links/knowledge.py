@@ -63,6 +63,8 @@ class RoutingKnowledge(LinkKnowledge):
         graph = self._graph
         if not self.is_down(member) or member.ip not in graph.next_hops:
             return False
+        if self._links.may_have_died(member.ip):
+            return False
         suspects = graph.suspected and graph.suspected.intersection(graph.relays_to(member.ip))
         return not any(self._is_overdue(graph.nodes[relay].name, now) for relay in suspects)
 

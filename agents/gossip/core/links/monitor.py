@@ -8,6 +8,9 @@ failure.
 A silent link can also mean that its peer has died, which SWIM reports to everyone with one message.
 Such a link is *withheld* until there is a sign of life: an indirect ack, or a newer record of the
 peer.  If more links are silent than a few deaths explain, they are all advertised.
+
+Two kinds of silent links are *urgent*, and advertised without a sign of life: one to a relay, whose
+packets need another path even if it has died, and one without a witness to bring an indirect ack.
 """
 
 from __future__ import annotations
@@ -88,6 +91,8 @@ class LinkMonitor:
         self._links: dict[int, Link] = {}
         # The silent neighbors that are known to be alive, or whose links are advertised.
         self._confirmed: set[int] = set()
+        # The silent neighbors whose links are advertised before their fate is known.
+        self._urgent: set[int] = set()
         # The neighbors that another node has failed to reach through this one.
         self._missed_by_others: set[int] = set()
         self._sweep_waiting: deque[int] = deque()
@@ -196,7 +201,19 @@ class LinkMonitor:
         confirmed = self.down & self._confirmed
         if confirmed - advertised or len(self.withheld()) > MAX_WITHHELD:
             self._confirmed |= self.down & self._graph.nodes.keys()
-        return frozenset(self.down & self._confirmed)
+        self._urgent.update(filter(self._is_urgent, self.withheld()))
+        self._urgent &= self.down
+        return frozenset(self.down & self._confirmed | self._urgent)
+
+    def _is_urgent(self, address: int) -> bool:
+        graph = self._graph
+        if graph.is_full_mesh or not self._policy.hurries_detours:
+            return False
+        return address in graph.next_hops.values() or not self._witnesses.of_link_to(address)
+
+    def may_have_died(self, address: int) -> bool:
+        """True if a link is advertised as down, and its peer has given no sign of life."""
+        return address in self._urgent and address not in self._confirmed
 
     def costs(self) -> dict[int, Cost]:
         """Return the costs to advertise: those of the links that are not ordinary."""

@@ -236,10 +236,12 @@ class Router:
         """Copy a member's record, or its absence, from the member table to the graph."""
         graph = self._graph
         had_failed = graph.address_of(name) in graph.failed
+        was_down = graph.down_links_of(graph.address_of(name))
         released = graph.update(name, self._table.get(name))
         address = graph.address_of(name)
         if not released and not address:
             return
+        self.accusations.links_reported(address, graph.down_links_of(address) - was_down, now)
         self._links.forget(released, now)
         if (name in self._unlinked) != (address in self._links.missing) or released:
             self._update_missing_links(now)

@@ -51,17 +51,22 @@ class Witnesses:
         self._send = send
         self._notices: dict[Link, _Notice] = {}
 
+    def of_link_to(self, peer: int) -> list[int]:
+        """Return the first few nodes that have good links to both this node and ``peer``."""
+        graph = self._graph
+        candidates = (
+            node
+            for node in sorted(graph.nodes.keys() - graph.suspected - {graph.own, peer})
+            if graph.is_clean(graph.own, node) and graph.is_clean(node, peer)
+        )
+        return list(itertools.islice(candidates, MAX_WITNESSES))
+
     def notify_peer(self, link: Link, family: int, now: float) -> None:
         """Send the first notice, through the tunnel of an IP family, if there is a witness."""
         if link in self._notices or link.shows_loss:
             return
-        graph, peer = self._graph, link.route.target
-        candidates = (
-            Route(peer, node, family)
-            for node in sorted(graph.nodes.keys() - graph.suspected - {graph.own, peer})
-            if graph.is_clean(graph.own, node) and graph.is_clean(node, peer)
-        )
-        if routes := list(itertools.islice(candidates, MAX_WITNESSES)):
+        peer = link.route.target
+        if routes := [Route(peer, node, family) for node in self.of_link_to(peer)]:
             self._notices[link] = _Notice(routes, now, now + self._wait_s(link, WAIT_RETRIES))
             self._send(routes)
 

@@ -136,7 +136,7 @@ def test_one_confirmed_link_takes_the_withheld_links_to_live_nodes_with_it(reque
 
 def test_a_link_that_is_advertised_already_takes_no_withheld_link_with_it() -> None:
     near = Neighborhood(4, node(1, down=[2]))
-    near.cut(2, 3)
+    near.cut(2, 4)
     near.links.is_alive(2, near.now)
     assert near.links.down_links() == {2}
 
@@ -168,14 +168,14 @@ def test_an_answer_withdraws_a_confirmation(request_name) -> None:
 
 def test_a_sign_of_life_confirms_a_silence_but_not_a_test_that_has_not_begun() -> None:
     near = Neighborhood(4, node(1, down=[2]))
-    near.silent.update([2, 3])
+    near.silent.update([2, 4])
     near.links.check(2, 0.0)
     near.run(0.05)
-    near.links.check(3, near.now)
+    near.links.check(4, near.now)
     near.links.is_alive(2, near.now)
-    near.links.is_alive(3, near.now)
+    near.links.is_alive(4, near.now)
     near.run(0.7)
-    assert (near.links.down_links(), list(near.overdue)) == ({2}, [3])
+    assert (near.links.down_links(), list(near.overdue)) == ({2}, [4])
 
 
 @pytest.mark.parametrize(("at", "is_reopened"), [(2.59, False), (2.61, True)])

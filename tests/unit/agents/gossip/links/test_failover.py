@@ -1,0 +1,136 @@
+"""Packets that depend on a silent link do not wait for SWIM's verdict on its peer."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.agents.gossip.core.settings import GossipSettings
+from podwire.agents.gossip.core.streams import MemberState
+from tests.generated.routing.changes import Flow
+from tests.generated.routing.graph import Graph, both_ways
+from tests.generated.routing.network import Network
+from tests.generated.routing.traffic import start_flow
+from tests.support.networks.gossip_links import Neighborhood
+from tests.support.networks.gossip_values import node
+
+if TYPE_CHECKING:
+    from tests.generated.routing.graph import Link
+
+PERIOD_S = 0.02
+MAX_OUTAGE_S = 0.8
+# Three rows of three nodes.
+GRID = {(n, n + 1) for n in range(9) if n % 3 < 2} | {(n, n + 3) for n in range(6)}
+
+
+def mesh(size: int) -> set[Link]:
+    return set(itertools.combinations(range(size), 2))
+
+
+def ring(size: int) -> set[Link]:
+    return {*itertools.pairwise(range(size)), (0, size - 1)}
+
+
+def converged(links: set[Link], flow: Link, *, complete_detours: bool = True) -> Network:
+    """Return a network that has only these links, and a steady flow."""
+    size = 1 + max(map(max, links))
+    settings = GossipSettings(complete_detours=complete_detours)
+    network = Network(Graph(size), seed=1, settings=settings)
+    network.graph.cuts.update(both_ways(sorted(mesh(size) - links)))
+    network.start_all()
+    network.run_until(10)
+    start_flow(network, Flow(*flow, interval_s=PERIOD_S))
+    network.run_until(12.1)
+    return network
+
+
+def outage_s(network: Network, source: int, target: int) -> float:
+    """Return for how long echoes are lost within the next three seconds."""
+    replies: list[float] = []
+
+    def reply() -> None:
+        network.send_pod_packet(target, source, lambda: replies.append(network.now))
+
+    count = round(3 / PERIOD_S)
+    for _ in range(count):
+        network.send_pod_packet(source, target, reply)
+        network.run_until(network.now + PERIOD_S)
+    return (count - len(replies)) * PERIOD_S
+
+
+@pytest.mark.parametrize(
+    ("links", "flow", "cut"),
+    [
+        pytest.param(ring(4), (2, 3), (2, 3), id="no path has either end as a relay"),
+        pytest.param(ring(6), (0, 2), (0, 1), id="first link"),
+        pytest.param(ring(6), (0, 2), (1, 2), id="last link"),
+        pytest.param(ring(12), (0, 1), (0, 1), id="the report passes ten nodes"),
+        pytest.param(GRID, (0, 8), (1, 2), id="grid"),
+    ],
+)
+def test_a_cut_without_a_witness_takes_one_timeout(links: set[Link], flow: Link, cut: Link) -> None:
+    network = converged(links, flow)
+    network.graph.cuts.update(both_ways([cut]))
+    assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
+
+
+@pytest.mark.parametrize(
+    ("links", "flow", "relay"),
+    [
+        pytest.param(mesh(5) - {(3, 4)}, (3, 4), 0, id="detour in a mesh"),
+        pytest.param(ring(8), (0, 3), 2, id="ring"),
+        pytest.param(GRID, (0, 2), 1, id="the next best path has the same relay"),
+    ],
+)
+def test_a_dead_relay_takes_one_timeout(links: set[Link], flow: Link, relay: int) -> None:
+    network = converged(links, flow)
+    network.kill(relay)
+    assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
+
+
+def test_the_node_that_reports_its_link_to_a_dead_relay_still_suspects_it() -> None:
+    network = converged(ring(8), (0, 3))
+    network.kill(1)
+    network.run_until(network.now + 1.8)
+    assert network.hosts[0].member.member("node-1").state is MemberState.SUSPECT
+
+
+def test_a_node_relays_again_when_it_has_reported_the_cut_too() -> None:
+    network = converged(GRID, (0, 1))
+    network.graph.cuts.update(both_ways([(0, 1)]))
+    network.run_until(network.now + 1)
+    assert network.hosts[2].member.path_to("node-4") == ["node-5"]
+    network.run_until(network.now + 0.7)
+    assert network.hosts[2].member.path_to("node-4") == ["node-1"]
+
+
+@pytest.mark.parametrize(("dead", "is_relay"), [(5, False), (0, True)])
+def test_only_the_nodes_of_a_detour_report_a_death(dead: int, is_relay: bool) -> None:
+    network = converged(mesh(12) - {(10, 11)}, (10, 11))
+    for source in (6, 7, 8, 9):
+        start_flow(network, Flow(source, dead, interval_s=0.05))
+    network.run_until(network.now + 1)
+    reporters: set[int] = set()
+    network.on_link_update = lambda host: reporters.add(host.number)
+    network.kill(dead)
+    network.run_until(network.now + 4)
+    assert bool(reporters) is is_relay
+    # The ends of the detour, and its next relay.
+    assert reporters <= {10, 11, 1}
+
+
+@pytest.mark.parametrize(("silent", "advertised"), [(2, {2}), (3, set())])
+def test_one_lossy_link_among_200_nodes_makes_only_a_relay_urgent(silent, advertised) -> None:
+    near = Neighborhood(200, node(200, lossy=[1]))
+    near.cut(silent)
+    assert near.links.down_links() == advertised
+
+
+def test_an_earlier_replay_file_waits_for_the_suspicion() -> None:
+    network = converged(ring(4), (0, 2), complete_detours=False)
+    updates = network.link_updates
+    network.kill(1)
+    assert outage_s(network, 0, 2) > 1
+    assert network.link_updates == updates
