@@ -127,6 +127,7 @@ nav:
           - extension-api.md
       - Emulator:
           - features.md
+          - metrics-and-limits.md
           - fields.md
           - host.md
           - status.md
