@@ -271,7 +271,8 @@ class NodeNetwork:
         """Map each node whose direct link does not work to the problem, for ``podwire diagnose``.
 
         A problem is "down", "lossy", "flapping", "no-tunnel" (probes pass, but tunnel packets do
-        not) or "no-forwarding" (that node does not relay).  It is enough if one end reports a link.
+        not), "no-large-packets" (only small ones do) or "no-forwarding" (that node does not relay).
+        It is enough if one end reports a link.
         """
         return {}
 

@@ -13,6 +13,7 @@ import pytest
 from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
 from podwire.agents.gossip.core.links.paths import last_hops
 from podwire.agents.gossip.core.links.report import Report, parse_report, with_report
+from podwire.agents.gossip.core.messages import Ack, Ping, emit_message
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.slow
 
 PACKAGE = "gossip_0_3_0"
 LINK_STATE_RELEASES = {"gossip_0_4_0": "fefc9292", "gossip_0_5_0": "49519e7b"}
-RELEASES = {PACKAGE: "9278417b", **LINK_STATE_RELEASES}
+RELEASES = {PACKAGE: "9278417b", "gossip_0_6_0": "84be28f3", **LINK_STATE_RELEASES}
 NODES = 6
 PAIRS = list(itertools.combinations(range(NODES), 2))
 SAMPLES = 40
@@ -225,3 +226,17 @@ def test_a_release_computes_the_same_paths_from_todays_reports(package: str) -> 
         assert last_hops(2, ours, suspected=suspected) == released_hops(
             2, theirs, suspected=suspected
         )
+
+
+def test_a_node_of_0_6_0_answers_a_full_sized_ping_and_avoids_a_black_hole() -> None:
+    member_class = importlib.import_module("gossip_0_6_0.membership").Membership
+    member = member_class("n1", 1, rng=random.Random(0), now=0.0)
+    ping = Ping(5, "n1", is_link_test=True, via=1, family=4, is_full_sized=True)
+    member.receive_datagram(emit_message(ping), 2, 7946, now=0.0)
+    assert [(each.data, each.via) for each in member.datagrams_to_send()] == [
+        (emit_message(Ack(5)), 2)
+    ]
+
+    report = Report(lossy=frozenset([2]), no_large_packets=frozenset([2]))
+    released_parse = importlib.import_module("gossip_0_6_0.links.report").parse_report
+    assert released_parse(with_report(emit_tags({}), report)).avoids(2)

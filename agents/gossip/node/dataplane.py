@@ -62,9 +62,9 @@ class Tunnel:
         return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
 
     def current_mtu(self) -> int:
-        """Return the device's MTU, which an administrator may have changed."""
+        """Return ``mtu``, or the device's if an administrator has lowered that."""
         device = self._linux.link_table.by_name.get(self.name)
-        return self.mtu if device is None else device.mtu
+        return self.mtu if device is None else min(self.mtu, device.mtu)
 
     def send_raw(self, packet: bytes, node: int) -> None:
         """Encapsulate a packet and send it to the node with this address, without any route."""

@@ -503,7 +503,7 @@ class NodeState(VersionState):
     proxy: ProxyState
     # For each node that is not directly reachable, the first relay on the path to it.
     detours: dict[str, str]
-    # Why a metric has chosen a detour, by peer.
+    # Why the daemon has chosen a detour, by peer.
     detour_reasons: NotRequired[dict[str, str]]
     # The links that this node's daemon reports as broken, by peer; see ``LINK_PROBLEMS``.
     link_problems: NotRequired[dict[str, str]]

@@ -47,7 +47,7 @@ BLACK_HOLE_ACKS: Final = 12
 MIN_SIZE_PAUSE_S: Final = 2.0
 MAX_SIZE_PAUSE_S: Final = 20.0
 SIZE_PAUSE_ROUND_TRIPS: Final = 30
-SIZE_PAUSE_EACH_TEST_S: Final = 0.5
+SIZE_PAUSE_EACH_TEST_S: Final = 0.25
 # The pings of a test whose acks still count; a full-sized one can be slower than later small ones.
 MAX_SIZE_PINGS: Final = 2 * BLACK_HOLE_ACKS
 

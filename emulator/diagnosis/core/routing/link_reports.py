@@ -19,6 +19,7 @@ from podwire.emulator.diagnosis.core.model.finding import (
 )
 from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle, listed, on_node, sides
 from podwire.emulator.diagnosis.core.routing import detours
+from podwire.emulator.diagnosis.core.routing.deviations import is_larger_mtu, key_of
 from podwire.emulator.diagnosis.core.routing.links import in_link_order, link_between, summary
 from podwire.emulator.host.control.node_state import LINK_PROBLEMS
 
@@ -42,7 +43,11 @@ _PLURAL_PROBLEMS: Final = {
     _NO_LARGE_PACKETS: "drop full-sized packets (MTU black holes)",
 }
 # Any other problem breaks both the traffic of pods and the exchange of routes.
-_BREAKS: Final = {_NO_TUNNEL: Breaks.PODS, _NO_FORWARDING: Breaks.NOTHING}
+_BREAKS: Final = {
+    _NO_TUNNEL: Breaks.PODS,
+    _NO_FORWARDING: Breaks.NOTHING,
+    _NO_LARGE_PACKETS: Breaks.NOTHING,
+}
 _SHOW_SETTINGS: Final = ("sh", "-c", "iptables-save -c; ip route")
 
 
@@ -76,16 +81,20 @@ def reported_links(evidence: Evidence, roots: Sequence[Obstacle]) -> list[Obstac
 
 
 def _reports(evidence: Evidence) -> Iterator[_Report]:
-    """Yield the problems between running machines, except those of a qdisc: it has a finding."""
-    examined = set()
+    """Yield the problems between running machines, except where a qdisc or MTU has a finding."""
+    examined, with_lowered_mtu = set(), set()
     for name, node in evidence.nodes.items():
         devices = node["namespaces"][0]["devices"]
         if name not in evidence.starting and not any(each["qdisc_loses"] for each in devices):
             examined.add(name)
+        deviations = node["namespaces"][0].get("deviations", ())
+        if any(key_of(each) == "mtu" and not is_larger_mtu(each) for each in deviations):
+            with_lowered_mtu.add(name)
 
     for name, node in evidence.nodes.items():
         for peer, problem in node.get("link_problems", {}).items():
-            if name in examined and peer in examined:
+            has_finding = problem == _NO_LARGE_PACKETS and with_lowered_mtu & {name, peer}
+            if name in examined and peer in examined and not has_finding:
                 yield _Report(name, peer, problem)
 
 
@@ -205,6 +214,8 @@ def _consequence(problem: str, links: Sequence[Link], evidence: Evidence) -> str
         return _describe_detours(links, evidence)
     if problem == _NO_TUNNEL:
         return "the pods' packets are lost there, as no detour exists"
+    if problem == _NO_LARGE_PACKETS:
+        return "large transfers hang, as no detour exists"
     # What drops the probes, such as a rule for their port, need not affect the pods' packets.
     return "the nodes look for a detour; none exists, and the pods' packets take the direct path"
 

@@ -149,6 +149,15 @@ def test_a_report_is_an_effect_of_what_can_break_its_link(
     assert root.finding.effects == ((alone.finding.cause,) if explains else ())
 
 
+def test_a_black_hole_without_a_detour_breaks_only_large_transfers() -> None:
+    (found,) = report("no-large-packets", "01")
+    assert found.breaks is Breaks.NOTHING
+    assert found.finding.cause == (
+        "The link between node-0 and node-1 drops full-sized packets (an MTU black hole), so large "
+        "transfers hang, as no detour exists."
+    )
+
+
 def test_a_physical_fault_absorbs_a_report_silently_and_a_note_does_not() -> None:
     first, second = (
         obstacle("node-0", breaks=Breaks.NOTHING),

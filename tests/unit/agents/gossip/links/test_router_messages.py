@@ -408,3 +408,16 @@ def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
     assert own.member.next_hops == {"n3": "n2"}
     own.learn(3)
     assert own.member.next_hops == {}
+
+
+@pytest.mark.parametrize(
+    ("received", "complete_detours", "expected"), [(0, True, [2]), (5, True, []), (0, False, [])]
+)
+def test_missing_responses_cause_a_full_sized_ping_except_in_older_replays(
+    received: int, complete_detours: bool, expected: list[int]
+) -> None:
+    own = Node(complete_detours=complete_detours)
+    own.member.observe_traffic({"n2": (5, received)}, now=own.now)
+    own.run(5)
+    padded = [(each.via, messages[0]) for _, each, messages in own.sent if each.is_full_sized]
+    assert [via for via, ping in padded if ping.is_full_sized] == expected

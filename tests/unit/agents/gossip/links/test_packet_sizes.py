@@ -1,0 +1,153 @@
+"""When a node takes a link for an MTU black hole, and what the test costs."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import random
+
+import pytest
+
+from podwire.agents.gossip.core.links.advertiser import Advertiser
+from podwire.agents.gossip.core.links.link import Route
+from podwire.agents.gossip.core.links.paths import last_hops
+from podwire.agents.gossip.core.links.report import LinkProblem, parse_report
+from podwire.agents.gossip.core.links.tunnels import SizeMonitor
+from tests.support.networks.gossip_links import Neighborhood
+from tests.support.networks.gossip_values import DEAD, earlier_node, node, report
+
+TUNNEL = Route(target=2, via=2, family=4)
+
+
+def with_black_hole() -> Neighborhood:
+    """Return n1, which has just found that its link to n2 drops large packets."""
+    near = Neighborhood()
+    near.black_holes.add(TUNNEL)
+    near.sizes.neighbor_is_unbalanced(2, 4, 0.0)
+    near.run(1.05)
+    assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), False)
+    near.run(0.1)
+    assert (near.sizes.black_holes(), near.sizes.has_changes) == ({2}, True)
+    near.sizes.has_changes = False
+    near.full_sized_at.clear()
+    return near
+
+
+def run_unbalanced(near: Neighborhood, seconds: int, neighbors: range = range(2, 3)) -> None:
+    for _ in range(seconds * 10):
+        for neighbor in neighbors:
+            near.sizes.neighbor_is_unbalanced(neighbor, 4, near.now)
+        near.run(0.1)
+
+
+def test_a_working_link_gets_one_test_for_each_pause_with_missing_responses() -> None:
+    near = Neighborhood()
+    run_unbalanced(near, 5)
+    near.run(60)
+    assert near.full_sized_at == [0, 2, 4, 6]
+    assert (near.sizes.has_changes, near.sizes.get_timer()) == (False, math.inf)
+
+
+def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
+    near = with_black_hole()
+    near.links.check(2, near.now)
+    near.tunnels.neighbor_is_silent(2, 4, near.now)
+    near.run(6)
+    assert (near.sizes.black_holes(), near.sizes.has_changes) == ({2}, False)
+    assert near.full_sized_at == [3.1, 5.1, 7.1]
+    near.black_holes.clear()
+    near.run(2)
+    assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), True)
+    near.run(2)
+    assert near.sizes.get_timer() == math.inf
+
+
+def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
+    near = with_black_hole()
+    near.black_holes.clear()
+    run_unbalanced(near, 3)
+    assert not near.sizes.black_holes()
+    near.black_holes.add(TUNNEL)
+    run_unbalanced(near, 3)
+    near.black_holes.clear()
+    near.run(near.policy.hold_down_s)
+    assert near.sizes.black_holes() == {2}
+    near.run(2)
+    assert not near.sizes.black_holes()
+
+
+def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> None:
+    near = with_black_hole()
+    near.sizes.neighbor_is_unbalanced(2, 6, near.now)
+    near.run(5)
+    assert near.sizes.black_holes() == {2}
+
+
+def test_a_tunnel_that_drops_everything_is_no_black_hole() -> None:
+    near = Neighborhood()
+    near.blocked.add(TUNNEL)
+    run_unbalanced(near, 29)
+    assert (near.sizes.black_holes(), len(near.full_sized_at)) == (set(), 15)
+
+
+@pytest.mark.parametrize("loss", [0.1, 0.5, 0.8])
+def test_random_loss_is_no_black_hole(loss: float) -> None:
+    near, rng, numbers = Neighborhood(), random.Random(1), itertools.count()
+    acks: list[int] = []
+
+    def send(route: Route, is_full_sized: bool) -> int:
+        seq = next(numbers)
+        if rng.random() > loss:
+            acks.append(seq)
+        return seq
+
+    sizes, now = SizeMonitor(near.graph, near.policy, near.links, send), 0.0
+    for _ in range(500):
+        sizes.neighbor_is_unbalanced(2, 4, now)
+        now = sizes.get_timer()
+        sizes.handle_timer(now)
+        while acks:
+            sizes.acked(acks.pop(0), now)
+    assert (sizes.has_changes, next(numbers) > 900) == (False, True)
+
+
+@pytest.mark.parametrize(("round_trip_s", "pause_s"), [(0.2, 6), (0.5, 15), (1.5, 20)])
+def test_a_narrow_link_is_tested_less_often(round_trip_s: float, pause_s: float) -> None:
+    near = Neighborhood()
+    near.delays[2] = round_trip_s
+    run_unbalanced(near, 45)
+    assert near.full_sized_at[:4] == pytest.approx([0, 2, 2 + pause_s, 2 + 2 * pause_s])
+
+
+def test_many_links_share_one_rate() -> None:
+    near = Neighborhood(41)
+    run_unbalanced(near, 29, range(2, 42))
+    assert sorted(set(near.full_sized_at)) == [0, 10, 20]
+
+
+def test_a_test_ends_with_its_link_or_its_node() -> None:
+    cut, dead = with_black_hole(), with_black_hole()
+    cut.cut(2)
+    dead.update(node(2, DEAD))
+    for near in (cut, dead):
+        near.run(3)
+        assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), True)
+        assert (near.full_sized_at, near.sizes.get_timer()) == ([], math.inf)
+
+
+def test_a_node_that_answers_no_pings_in_the_tunnel_is_not_tested() -> None:
+    near = Neighborhood(3, earlier_node(2))
+    run_unbalanced(near, 3)
+    assert near.full_sized_at == []
+
+
+def test_a_black_hole_costs_as_much_as_loss_and_less_than_a_broken_tunnel() -> None:
+    near = with_black_hole()
+    advertiser = Advertiser(near.graph, near.policy, near.links, near.tunnels, near.sizes)
+    advertiser.update(near.now)
+    own = advertiser.report
+    assert own == report(lossy=[2], no_large_packets=[2])
+    assert own == parse_report(node(1, **own.groups()).meta)
+    assert own.problems() == {2: LinkProblem.NO_LARGE_PACKETS}
+    assert last_hops(1, {1: own, 2: report(), 3: report()}) == {3: 1, 2: 3}
+    assert last_hops(1, {1: own, 2: report(), 3: report(no_tunnel=[1])}) == {2: 1, 3: 2}
