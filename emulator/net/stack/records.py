@@ -66,6 +66,7 @@ class LinkInfo:
     tx_bytes: int = 0
     tx_dropped: int = 0
     udp_checksum: bool = False
+    fwmark: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,6 +233,7 @@ class Ipip(Device):
     """An IP-in-IP tunnel.  With ``remote`` 0 the far end is the nexthop of the route.
 
     ``ttl`` 0 and DF are inherited from the packet inside, as ``ip tunnel`` has it by default.
+    ``fwmark`` is the mark with which the tunnel looks up the route to the far end.
     """
 
     kind: ClassVar[str] = "ipip"
@@ -246,6 +247,7 @@ class Ipip(Device):
         self.local = local
         self.remote = remote
         self.ttl = ttl
+        self.fwmark = 0
         self.link_ns = ns
         self._ident = ns.next_ident()
 
@@ -255,7 +257,8 @@ class Ipip(Device):
             self.link_ns.tunnels.remove(self)
 
     def _fields(self) -> dict[str, object]:
-        return super()._fields() | {"local": self.local, "remote": self.remote, "ttl": self.ttl}
+        ends = {"local": self.local, "remote": self.remote}
+        return super()._fields() | ends | {"ttl": self.ttl, "fwmark": self.fwmark}
 
     def next_ident(self) -> int:
         """The identification of the next outer packet."""
@@ -267,7 +270,7 @@ class Ipip(Device):
         # The IPv4 layer left the nexthop where an Ethernet device has the destination address.
         far = self.remote or int.from_bytes(skb.dst, "big")
         ns = self.link_ns
-        route = ns.route_output(far)
+        route = ns.route_output(far, mark=self.fwmark)
         src = self.local or ns.source_address(far)
         if not far or route is None or src is None:
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(far)}")

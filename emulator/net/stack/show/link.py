@@ -121,7 +121,8 @@ def _details(link: LinkInfo) -> str:
     if link.kind == "ipip":
         # tunl0, the fallback device, takes any inner protocol.
         carries = "ipip" if link.local or link.remote else "any"
-        return f"    ipip {carries} {_ends(link)} nopmtudisc "
+        mark = f"fwmark {link.fwmark:#x} " if link.fwmark else ""
+        return f"    ipip {carries} {_ends(link)} nopmtudisc {mark}"
     if link.kind == "tap":
         return "    tun type tap pi off vnet_hdr off persist on "
     if link.kind in ("veth", "bridge", "dummy"):
