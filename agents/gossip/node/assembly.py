@@ -197,7 +197,7 @@ class GossipNode(NodeNetwork):
             env.log,
             ip=config.ip,
             on_event=self._member_event,
-            on_wake=lambda: self._tunnel_watch.check(),
+            on_wake=self._on_wake,
             send_in_tunnel=lambda datagram: self._tunnel_watch.send(datagram),
             on_sender=self._addresses.learn_sender,
             gate=env.gate,
@@ -388,6 +388,12 @@ class GossipNode(NodeNetwork):
                 self._keys.save(keys)
             case PathChanged():
                 self._update_soon()
+
+    def _on_wake(self) -> None:
+        self._tunnel_watch.check()
+        # A change of this node's own link report is no event.
+        if self._node_detours is not None and self._node_detours.is_outdated(self._member):
+            self._update_soon()
 
     def _shown_address(self, member: MemberRecord) -> str:
         return f"{format_ip(self._addresses.of_member(member))}:{member.port}"

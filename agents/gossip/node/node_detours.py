@@ -29,13 +29,18 @@ class NodeDetours:
         )
         self._kernel = kernel
         # What the kernel's routes were last computed from.
+        self._is_needed = False
         self._nodes: dict[str, NodeIps] = {}
         self._next_hops: dict[str, str] = {}
 
+    def is_outdated(self, member: Membership) -> bool:
+        """True if the routes have become necessary or unnecessary since the last update."""
+        return self._is_needed != self._routing.is_needed(is_full_mesh=member.is_full_mesh)
+
     def update(self, member: Membership, routes: PodRoutes) -> None:
         """Follow a change of the members or the paths."""
-        is_needed = self._routing.is_needed(is_full_mesh=member.is_full_mesh)
-        nodes = routes.other_nodes() if is_needed else {}
+        self._is_needed = self._routing.is_needed(is_full_mesh=member.is_full_mesh)
+        nodes = routes.other_nodes() if self._is_needed else {}
         if nodes != self._nodes or member.next_hops != self._next_hops:
             self._nodes, self._next_hops = nodes, dict(member.next_hops)
             self._kernel.route_nodes(self._routing.hops(nodes, self._next_hops), nodes)

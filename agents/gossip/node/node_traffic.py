@@ -30,6 +30,7 @@ from podwire.emulator.host.control.wants import (
     restart_command,
 )
 from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.devices.tunnel import Ipip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.ip.rules import Rule
 
@@ -49,6 +50,9 @@ FIRST_PREFERENCE: Final = 32000
 # Bits of the packet mark that kube-proxy and the CNI plugin portmap do not use.
 DIRECT_MARK: Final = 0x400
 RELAYED_MARK: Final = 0x800
+SOURCE_MARK: Final = 0x1000
+# The bit by which kube-proxy requests masquerading.
+KUBE_PROXY_MARK: Final = 0x4000
 DIRECT_CHAIN: Final = "GOSSIP-DIRECT"
 RELAY_CHAIN: Final = "GOSSIP-NODE-RELAY"
 SOURCE_CHAIN: Final = "GOSSIP-NODE-SOURCE"
@@ -192,11 +196,15 @@ class NodeTraffic:
         own = "-m addrtype --dst-type LOCAL -j RETURN"
         relay = (*skip_pods, own, _set_mark(RELAYED_MARK), "-j NOTRACK")
         yield _Chain("raw", "PREROUTING", f"-d {nodes} -i {device}", RELAY_CHAIN, relay)
-        # MASQUERADE would take the tunnel's address, and not the one that a neighbor sees.
-        source = (*skip_pods, f"-j SNAT --to-source {format_ip(self._own_ip)}")
-        for pods in pod_ranges:
-            match = f"-s {pods} -d {nodes} -o {device}"
-            yield _Chain("nat", "POSTROUTING", match, SOURCE_CHAIN, source)
+        # MASQUERADE would take the tunnel's address, and not the one that a neighbor sees.  So
+        # these chains take over what kube-proxy and the pod network would masquerade.
+        leaving = f"-d {nodes} -o {device}"
+        swap = f"-j MARK --set-xmark {SOURCE_MARK:#x}/{SOURCE_MARK | KUBE_PROXY_MARK:#x}"
+        take_over = (*skip_pods, f"{_has_mark(KUBE_PROXY_MARK)} {swap}")
+        yield _Chain("mangle", "POSTROUTING", leaving, SOURCE_CHAIN, take_over)
+        sources = (_has_mark(SOURCE_MARK), *(f"-s {each}" for each in pod_ranges))
+        snat = (f"{each} -j SNAT --to-source {format_ip(self._own_ip)}" for each in sources)
+        yield _Chain("nat", "POSTROUTING", leaving, SOURCE_CHAIN, (*skip_pods, *snat))
 
     def _direct_matches(self) -> Iterator[str]:
         yield f"-p udp --sport {PORT}"
@@ -229,6 +237,9 @@ class NodeTraffic:
 
     def _install_setup(self) -> None:
         linux = self._linux
+        # Without the mark, the tunnel would refuse a far end that has a route into the tunnel.
+        if isinstance(device := linux.devices.get(self._tunnel.name), Ipip):
+            device.fwmark = DIRECT_MARK if self._setup.rules else 0
         for name, value in self._setup.sysctls:
             if (before := linux.sysctl.read(name, linux.devices)) is not None:
                 self._sysctls_before.setdefault(name, before)
@@ -269,6 +280,10 @@ class NodeTraffic:
 
     def _restore(self, table: str, *lines: str) -> None:
         self._netfilter.restore("\n".join((f"*{table}", *lines, "COMMIT\n")))
+
+
+def _has_mark(mark: int) -> str:
+    return f"-m mark --mark {mark:#x}/{mark:#x}"
 
 
 def _set_mark(mark: int) -> str:
