@@ -94,6 +94,7 @@ def test_the_smallest_suspicion_multiplier_expects_no_confirmation() -> None:
         ("profile: slow", r"network\.profile: 'slow' is not one of lan, wan, local, fast"),
         ("behavior: memberlist, metric: latency", r"network\.metric: has no effect"),
         ("behavior: memberlist, flapHoldDown: 5s", r"network\.flapHoldDown: has no effect"),
+        ("behavior: memberlist, rerouteNodeTraffic: true", r"rerouteNodeTraffic: has no effect"),
         ("serf: maybe", r"network\.serf: expected true or false"),
         ("probeInterval: 2", r"network\.probeInterval: 2 is not a duration: the unit is missing"),
         ("probeTimeout: 0.5", r"network\.probeTimeout: .* the unit is missing, as in 0\.5s"),
