@@ -74,7 +74,10 @@ class Node(NodeHandle):
 
     @must_be_awaited
     async def routes(self, to: str | None = None) -> tuple[Route, ...]:
-        """Return the routes of the kernel's main table.
+        """Return the routes of the kernel's main table, and gossip's to other nodes' addresses.
+
+        Those have another ``table``, and their first relay as ``via``.  They exist only while
+        packets for such an address take a detour.
 
         If ``to`` is a prefix, only the routes to exactly that prefix are returned.  If it is an
         address, the result is its best match, which may be the default route.
@@ -182,7 +185,7 @@ def select_routes(routes: Sequence[Route], to: str) -> tuple[Route, ...]:
     if "/" in to:
         return tuple(route for route, prefix in prefixes.items() if prefix == wanted)
     ranks = {
-        route: (prefix.prefixlen, -route.metric)
+        route: (prefix.prefixlen, route.table == "main", -route.metric)
         for route, prefix in prefixes.items()
         if wanted.network_address in prefix
     }

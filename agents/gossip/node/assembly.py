@@ -457,7 +457,9 @@ class GossipNode(NodeNetwork):
         sessions = reports.member_sessions(
             self._member, self._addresses.of_member, self._now(), lost
         )
-        return [first._replace(sessions=sessions), *others, self._pods.wants()]
+        routing = reports.address_routing(self._network.settings)
+        first = first._replace(sessions=sessions, address_routing=routing)
+        return [first, *others, self._pods.wants()]
 
     def reasons(self, question: Question) -> Iterator[Reason]:
         """Explain what this daemon knows about a failed connection."""

@@ -23,6 +23,7 @@ from podwire.agents.gossip.settings import GOSSIP
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.wants import (
     FORWARDING_OF,
+    NODE_ADDRESSES,
     WantedChain,
     WantedRoute,
     WantedRule,
@@ -148,6 +149,7 @@ class NodeTraffic:
             chains=chains,
             policy_routes=[WantedRoute(route, peer) for route, peer in self._routes.items()],
             rules=[WantedRule(rule, version) for rule in self._setup.rules],
+            affects=NODE_ADDRESSES,
         )
 
     # -- what is wanted ----------------------------------------------------------------------------

@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping, Sequence
 
     from podwire.agents.gossip.core.membership import Membership
+    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.host.control.node_state import AddressRouting, Session
 
 T = TypeVar("T")
 
@@ -222,3 +223,14 @@ def path_change(membership: Membership, name: str, relay: str) -> str:
     if problem is not None and problem in _LINK_PROBLEMS:
         return f"no detour to {name}: {_LINK_PROBLEMS[problem]}"
     return f"{name} is reachable directly"
+
+
+def address_routing(settings: GossipSettings) -> AddressRouting | None:
+    """Return how packets for the nodes' own addresses are relayed, or None if they are not."""
+    # Replay files before 0.7.0 route no node addresses.
+    if not settings.extensions or not settings.complete_detours:
+        return None
+    return {
+        "avoids_faults": settings.reroutes_node_traffic,
+        "setting": "network.rerouteNodeTraffic",
+    }

@@ -266,8 +266,19 @@ class Mismatch(TypedDict):
     reason: str
     # The device that it belongs to, or "".
     device: NotRequired[str]
-    # The table of a foreign route.
+    # The table of a foreign route, or of a wanted one that is not in the main table.
     table: NotRequired[str]
+    # Only if the traffic that needs it is not that of the pods: "node-addresses".
+    affects: NotRequired[str]
+
+
+class AddressRouting(TypedDict):
+    """How a pod network relays packets for the nodes' own addresses around missing links."""
+
+    # Whether they also take the detours around faults.
+    avoids_faults: bool
+    # The field of the cluster file that decides this.
+    setting: str
 
 
 class Tunnel(TypedDict):
@@ -507,6 +518,8 @@ class NodeState(VersionState):
     detour_reasons: NotRequired[dict[str, str]]
     # The links that this node's daemon reports as broken, by peer; see ``LINK_PROBLEMS``.
     link_problems: NotRequired[dict[str, str]]
+    # Only if its pod network relays packets for the nodes' own addresses.
+    address_routing: NotRequired[AddressRouting]
     member_list: NotRequired[MemberList]
     daemon_faults: list[DaemonFault]
     links: list[ImpairedLink]

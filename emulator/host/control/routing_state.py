@@ -44,8 +44,8 @@ class Route(_Value):
 
     ``prefix`` is the destination, which is ``"0.0.0.0/0"`` or ``"::/0"`` for a default route.
     ``gateway`` is the address of the next hop, and ``via`` the name of its machine.  ``device``,
-    ``protocol`` (such as ``"bird"``), ``type`` (such as ``"blackhole"``) and ``metric`` are as in
-    ``ip route``.
+    ``protocol`` (such as ``"bird"``), ``type`` (such as ``"blackhole"``), ``metric`` and ``table``
+    are as in ``ip route``.
     """
 
     prefix: str
@@ -55,6 +55,7 @@ class Route(_Value):
     protocol: str = "boot"
     type: str = "unicast"
     metric: int = 0
+    table: str = "main"
 
 
 @dataclass(frozen=True, repr=False)

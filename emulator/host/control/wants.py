@@ -8,13 +8,20 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.host.control.node_state import Session, SharedSettings, Tunnel
+    from podwire.emulator.host.control.node_state import (
+        AddressRouting,
+        Session,
+        SharedSettings,
+        Tunnel,
+    )
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.ip.rules import Rule
 
 FORWARDING: Final = ("net.ipv4.ip_forward", 1)
 # The error of a session that the user has disabled.
 DISABLED: Final = "disabled with birdc"
+# The ``Wants.affects`` of state that only packets for the nodes' own addresses need.
+NODE_ADDRESSES: Final = "node-addresses"
 # Replies between two pods on one bridge must pass NAT too.
 BRIDGE_FILTERING: Final = ("net.bridge.bridge-nf-call-iptables", 1)
 # The same by IP version.
@@ -89,7 +96,7 @@ class Wants(NamedTuple):
 
     ``restart`` is the command that makes it program everything again.  ``tunnels`` are only those
     that do not follow from ``routes``, which are in the main table.  ``policy_routes`` are in the
-    tables that ``rules`` select.
+    tables that ``rules`` select.  ``affects`` is the traffic that needs all this, if not the pods'.
     """
 
     daemon: str
@@ -105,6 +112,8 @@ class Wants(NamedTuple):
     shared: SharedSettings | None = None
     policy_routes: Sequence[WantedRoute] = ()
     rules: Sequence[WantedRule] = ()
+    affects: str = ""
+    address_routing: AddressRouting | None = None
 
 
 def restart_command(unit: str) -> str:

@@ -17,6 +17,7 @@ from podwire.emulator.map.core.keys import finding_identity, finding_key, object
 from podwire.emulator.map.core.last_known import as_last_known
 from podwire.emulator.map.core.scene.states import is_marked_ready
 from podwire.emulator.map.core.snapshot import key, root_namespace
+from podwire.emulator.map.core.wording import route_destination
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -181,11 +182,11 @@ def _routes(before: NamespaceState, after: NamespaceState) -> Iterator[_Note]:
             continue
         next_hop = route["via"] or route["device"] or route["type"]
         if identity not in new:
-            yield f"route to {route['dst']} removed", "warning"
+            yield f"route to {route_destination(route)} removed", "warning"
         elif identity in old:
-            yield f"route to {route['dst']} changed ({next_hop})", "info"
+            yield f"route to {route_destination(route)} changed ({next_hop})", "info"
         else:
-            yield f"route to {route['dst']} added ({next_hop})", "info"
+            yield f"route to {route_destination(route)} added ({next_hop})", "info"
 
 
 def _sessions(before: NodeState, after: NodeState) -> Iterator[_Note]:

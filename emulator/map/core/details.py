@@ -27,7 +27,7 @@ from podwire.emulator.map.core.packets.points import capture_points
 from podwire.emulator.map.core.scene.entrances import Entrance, backend_key, entrances
 from podwire.emulator.map.core.scene.states import is_marked_ready
 from podwire.emulator.map.core.snapshot import root_namespace
-from podwire.emulator.map.core.wording import byte_rate, join_present
+from podwire.emulator.map.core.wording import byte_rate, join_present, route_destination
 from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -216,7 +216,7 @@ def _namespace_tables(namespace: NamespaceState) -> list[Json]:
             devices.append((device["name"], addresses, device["mtu"], device_state(device)))
     routes = []
     for route in namespace["routes"]:
-        routes.append((route["dst"], route["via"], route["device"] or route["type"]))
+        routes.append((route_destination(route), route["via"], route["device"] or route["type"]))
     counts = namespace["drops"]
     reasons = sorted(counts, key=lambda reason: -counts[reason])
     drops = [(reason, counts[reason]) for reason in reasons if counts[reason]]

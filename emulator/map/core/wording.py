@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_state import Route
+
 
 def join_present(separator: str, *parts: str) -> str:
     """Join the parts that are not empty."""
@@ -30,3 +35,8 @@ def bit_rate(bits_per_s: float) -> str:
             return f"{bits_per_s:g} {unit}/s"
         bits_per_s /= 1000
     return f"{bits_per_s:g} Gbit/s"
+
+
+def route_destination(route: Route) -> str:
+    """Return a route's prefix, with its table unless that is the main one."""
+    return route["dst"] + ("" if route["table"] == "main" else f" in table {route['table']}")

@@ -291,3 +291,20 @@ def test_the_map_does_not_keep_the_routine_events_of_pods():
             assert kept
 
     podwire.run(main, time="virtual")
+
+
+def test_the_routes_to_the_addresses_of_a_ring_are_shown_with_their_tables():
+    async def main():
+        options = {"network": "gossip", "topology": "ring", "dns": False}
+        async with (
+            podwire.Cluster(nodes=4, time="virtual", **options) as cluster,
+            watching(cluster, "machine/node-0") as frame,
+        ):
+            assert frame["summary"] == "4 nodes, no findings"
+            route = "172.17.4.203/32 in table 7946"
+            assert [route, "172.17.4.202", "tunl0"] in map(list, table(frame, "Routes"))
+            await sh(cluster, "node-0", "ip route flush table 7946")
+            await asyncio.sleep(0.99)
+            assert f"node-0: route to {route} removed" in texts(frame, "events")
+
+    podwire.run(main, time="virtual")

@@ -60,6 +60,8 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
     }
     if ranges := services.network_ranges:
         state["pod_ranges"] = [*map(str, ranges)]
+    if routing := next((each.address_routing for each in wants if each.address_routing), None):
+        state["address_routing"] = routing
     if members := member_list(services, wants):
         state["member_list"] = members
     if kubelet := services.kubelet:

@@ -31,6 +31,7 @@ class Difference(NamedTuple):
     reason: str = ""
     device: str = ""
     table: str = ""
+    affects: str = ""
 
 
 class _Installed(NamedTuple):
@@ -76,7 +77,8 @@ def route_differences(
                     device=route.dev,
                 ),
             )
-        yield from ((wants.daemon, each) for each in _policy_differences(ns, wants, lost))
+        for each in _policy_differences(ns, wants, lost):
+            yield wants.daemon, each._replace(affects=wants.affects)
     for layer in ns.layers():
         version = layer.family.version
         own = {dst: each for dst, each in installed.items() if dst.version == version}

@@ -55,7 +55,7 @@ def mismatches(
             _iptables(ns, wants),
             _nftables(ns, wants),
         ):
-            found += [(wants.daemon, each) for each in differences]
+            found += [(wants.daemon, each._replace(affects=wants.affects)) for each in differences]
     found += route_differences(ns, all_wants, lost)
     return [as_mismatch(who, each, name_of(each.peer) if each.peer else "") for who, each in found]
 
@@ -63,7 +63,10 @@ def mismatches(
 def as_mismatch(daemon: str, difference: Difference, peer: str) -> Mismatch:
     """Return a difference as plain values."""
     pod = format_ip(difference.pod) if difference.pod else ""
-    return cast("Mismatch", {**difference._asdict(), "daemon": daemon, "peer": peer, "pod": pod})
+    fields = {**difference._asdict(), "daemon": daemon, "peer": peer, "pod": pod}
+    if not difference.affects:
+        del fields["affects"]
+    return cast("Mismatch", fields)
 
 
 def restoring(ns: NetNs, everything: Sequence[Wants], *names: str) -> list[str]:

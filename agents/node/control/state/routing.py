@@ -61,7 +61,8 @@ def _routes(ns: NetNs, services: Services, wants: Sequence[Wants]) -> Iterator[R
     nodes = {each.route.gateway: each.peer for one in wants for each in one.routes}
     nodes.update((vtep.ip, vtep.peer) for one in wants for vtep in one.vteps)
     for version in services.config.families:
-        for route in ns.routes("main", version):
+        tables = "main", *_own_tables(ns, wants, version)
+        for route in (each for table in tables for each in ns.routes(table, version)):
             if version == 6 and is_link_local(route.dst.network):
                 continue
             for path in [each for _, each in route.paths] or [route]:
@@ -77,7 +78,21 @@ def _routes(ns: NetNs, services: Services, wants: Sequence[Wants]) -> Iterator[R
                     protocol=route.protocol,
                     type=str(route.type),
                     metric=route.metric,
+                    table=route.table,
                 )
+
+
+def _own_tables(ns: NetNs, wants: Sequence[Wants], version: int) -> list[str]:
+    """Return the daemons' other tables that apply to all packets of the node and its pods."""
+    rules = (each.rule for one in wants for each in one.rules if each.version == version)
+    return [
+        rule.table
+        for rule in rules
+        if rule.table != "main"
+        and not (rule.iif or rule.mask)
+        and rule in ns.routing_policy(version).rules
+        and rule.table in ns.tables(version)
+    ]
 
 
 def _session(session: node_state.Session, detours: Mapping[str, str]) -> Session:

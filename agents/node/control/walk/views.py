@@ -50,6 +50,10 @@ class Views:
         self._detours = {} if pods is None else pods.detours()
         self._pod_faults = kernel.pod_impairments
         self._labels = Labels()
+        has_rules = any(layer.policy is not None for layer in kernel.root.layers())
+        wants = pods.wants() if pods is not None and has_rules else ()
+        # The daemon's routes in these tables follow its detours, which are part of a view anyway.
+        self._detour_tables = {each.route.table for one in wants for each in one.policy_routes}
         for name in kernel.netns_names():
             self._add_labels(kernel.netns(name))
         self._known: dict[int, tuple[Hashable, Hashable]] = {}
@@ -63,8 +67,10 @@ class Views:
                 self._labels.add(rule.src)
                 self._labels.add(rule.dst)
             for name, table in layer.tables().items():
+                has_detours = ns is self._root and name in self._detour_tables
                 for route in table if ns is not self._root or name != "main" else ():
-                    self._labels.add(route.dst)
+                    is_detour = has_detours and not route.is_manual
+                    self._labels.add(route.dst, name if is_detour else None)
             pinned = [] if ns is self._root else ns.neighs(layer.family.version)
             hosts = [each.ip for each in pinned if each.state == "PERMANENT"]
             for ip in (*hosts, *layer.icmp.cached_destinations()):

@@ -17,6 +17,7 @@ from podwire.emulator.diagnosis.core.obstacles.survey import obstacles, why_unre
 from podwire.emulator.diagnosis.core.packets.journey import journey_of, outermost_header, place_of
 from podwire.emulator.diagnosis.core.policies.drops import dropped_flow
 from podwire.emulator.diagnosis.core.policies.evaluation import end_at, is_allowed
+from podwire.emulator.diagnosis.core.routing.detours import address_routing
 from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.views.places import machine_with, place_at, place_with
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.model.finding import Finding
     from podwire.emulator.diagnosis.core.views.places import NetworkNamespace
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.host.control.node_state import AddressRouting
     from podwire.emulator.net.steps import MatchedRule
 
 # The reasons for a drop that result from a lookup in the routing table.
@@ -248,11 +250,25 @@ class Loss:
         return is_checked or self.is_reply or self.is_untranslated
 
     @property
+    def unused_routing(self) -> AddressRouting | None:
+        """The routing of a node that sent a packet for another one directly, despite a detour."""
+        node = self.evidence.nodes.get(self.place.node)
+        if self.end is None or self.end["outer"] or node is None:
+            return None
+        if self.target_machine not in node["detours"]:
+            return None
+        return address_routing(self.evidence, self.place.node, self.target)
+
+    @property
     def is_intended(self) -> bool:
         """Whether the packet would have ended like this in kernels without any deviation."""
         end = self.end
         if end is None:
             return False
+        if routing := self.unused_routing:
+            is_missing = end["origin"] == DropOrigin.NO_LINK
+            if is_missing or (routing["avoids_faults"] and end["origin"] == DropOrigin.LINK_FAULT):
+                return False
         # The other origins are injected faults, incidents and the cluster file's loss.
         if end["origin"] not in ("", DropOrigin.RULE, DropOrigin.RP_FILTER):
             return True

@@ -13,6 +13,7 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.datapath.hops import Connectivity
 from podwire.emulator.diagnosis.core.datapath.loss import ROUTING_DROPS, losses_of
 from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.emulator.diagnosis.core.routing.detours import address_routing
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.steps import DropOrigin
 
@@ -59,7 +60,8 @@ def _cause(loss: Loss, graph: Graph) -> Finding | None:
     missing = f"the topology has no two-way link between {here} and {target}"
     if needs_link:
         missing = end["note"]
-    if parse_address(loss.target) in evidence.topology.by_address:
+    is_for_machine = parse_address(loss.target) in evidence.topology.by_address
+    if is_for_machine and not address_routing(evidence, here, loss.target):
         problem = f"{missing.capitalize()}, and packets to a node's own address are not relayed"
         return finding(FindingKind.NO_LINK, problem, "Use the address of a pod or of a neighbor")
     if evidence.network in WITHOUT_RELAYS:

@@ -216,6 +216,12 @@ def _broken_link(loss: Loss, step: Step) -> Finding:
     if peer == place.node:
         peer = ""
     consequence = f"the {step['direction']} is lost at {place}"
+    routing = loss.unused_routing
+    if routing and not routing["avoids_faults"] and step["origin"] == DropOrigin.LINK_FAULT:
+        consequence += (
+            "; packets for a node's own address take the pods' detour only with "
+            f"'{routing['setting']}: true' in the cluster file"
+        )
     return place.finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), peer, so=consequence)
 
 

@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.model.obstacle import listed
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.emulator.host.control.node_state import AddressRouting
 
 # A sentence names this many relays of one path.
 MAX_RELAYS_NAMED: Final = 6
@@ -35,6 +37,20 @@ def relays_between(evidence: Evidence, source: str, target: str) -> list[str]:
         relays[hop] = None
         node = evidence.nodes.get(hop)
     return list(relays)
+
+
+def address_routing(evidence: Evidence, source: str, address: str) -> AddressRouting | None:
+    """Return how a node relays packets for another node's own address; None if it does not.
+
+    A node that shares its address with the control plane or etcd takes no part.
+    """
+    topology, node = evidence.topology, evidence.nodes.get(source)
+    routing = node.get("address_routing") if node else None
+    target = topology.by_address.get(parse_address(address)) if routing else None
+    if target is None or target.kind != "node":
+        return None
+    with_servers = {server.runs_on for server in topology.of_kind("server")}
+    return routing if with_servers.isdisjoint((source, target.name)) else None
 
 
 def with_reason(text: str, evidence: Evidence, source: str, target: str) -> str:

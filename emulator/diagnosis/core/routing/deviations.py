@@ -122,6 +122,8 @@ def sentence(at: object, deviation: Mismatch) -> str:
         template = if_missing or "{at} lacks {daemon}'s {subject}"
     fields = {**deviation, "at": at, "wanted": deviation["wanted"] or "empty"}
     text = template.format_map(fields)
+    if _topic(deviation) == "route" and deviation.get("table") and not deviation["found"]:
+        text += f" in table {deviation['table']}"
     if deviation["reason"]:
         text += f" ({deviation['reason']})"
     return text

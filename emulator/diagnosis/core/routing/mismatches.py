@@ -28,7 +28,7 @@ from podwire.emulator.diagnosis.core.routing.deviations import (
     sentence,
 )
 from podwire.emulator.diagnosis.core.views.places import is_router
-from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, NODE_ADDRESSES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -190,6 +190,9 @@ def _pod_of(mismatch: Mismatch, evidence: Evidence) -> Object | None:
 def _impact(mismatch: Mismatch, pod_name: str, peers: frozenset[str]) -> tuple[Breaks, str]:
     """Return what a mismatch disrupts between nodes, and its consequence as a clause."""
     key = key_of(mismatch)
+    if mismatch.get("affects") == NODE_ADDRESSES:
+        targets = listed(peers) if peers else "other nodes"
+        return Breaks.NOTHING, f"packets addressed to {targets} can miss their detours"
     if mismatch["daemon"] == "kube-proxy" and key == "rules":
         return Breaks.SERVICES, "connections to Services fail there"
     if key in _LIMITED_CONSEQUENCES:

@@ -326,7 +326,7 @@ def test_a_missing_link_does_not_explain_other_drops(last):
     assert in_graph(last, network="flannel") is None
 
 
-def test_packets_for_the_address_of_a_node_are_never_relayed():
+def test_most_networks_do_not_relay_packets_for_the_address_of_a_node():
     assert in_graph(NO_LINK | {"header": header(dst=NODE_1_IP)}).problem == (
         "There is no such link, and packets to a node's own address are not relayed"
     )
