@@ -258,7 +258,7 @@ class SerfMember(Membership):
     def _is_relaying(self) -> bool:
         if not self._settings.complete_detours:  # replay files before 0.7.0
             return False
-        return self._router is not None and not self._router.is_full_mesh
+        return not self.is_full_mesh
 
     # -- coordinates -------------------------------------------------------------------------------
 
