@@ -25,7 +25,7 @@ from tests.bench.networks.routing.bench_routing import (
     print_header,
     print_row,
 )
-from tests.bench.networks.routing.echoes import running_echoes
+from tests.bench.networks.routing.echoes import Echoes, running_echoes
 from tests.bench.networks.routing.graphs import Graph, full_mesh
 from tests.bench.networks.routing.traffic import control_traffic
 
@@ -56,6 +56,15 @@ class Trial(NamedTuple):
     traffic_of_ends: float
 
 
+async def time_outage(echoes: Echoes, began: float) -> float:
+    """Wait for the recovery from a fault, and return the time from the first lost echo to it."""
+    recovery_s = await echoes.until_stable(began, RECOVERY_LIMIT_S, STABLE_S)
+    if recovery_s is None:
+        raise RuntimeError(f"{echoes.pairs[0]} has no detour after {RECOVERY_LIMIT_S:.0f} s")
+    recovered_at = began + recovery_s
+    return recovered_at - echoes.first_loss_at(recovered_at)
+
+
 async def run_trial(network: PodNetwork, link: Link) -> Trial:
     """Load a link, cut it, and repair it."""
     async with running_echoes(network, [link], PERIOD_S) as echoes:
@@ -63,11 +72,7 @@ async def run_trial(network: PodNetwork, link: Link) -> Trial:
         rates = await control_traffic(network, LOADED_S + random.random(), echoes)
         began = asyncio.get_running_loop().time()
         await network.cut([link])
-        recovery_s = await echoes.until_stable(began, RECOVERY_LIMIT_S, STABLE_S)
-        if recovery_s is None:
-            raise RuntimeError(f"{link} has no detour after {RECOVERY_LIMIT_S:.0f} s")
-        recovered_at = began + recovery_s
-        outage_s = recovered_at - echoes.first_loss_at(recovered_at)
+        outage_s = await time_outage(echoes, began)
     await network.heal()
     return Trial(outage_s, statistics.mean(rates), statistics.mean(rates[end] for end in link))
 

@@ -166,10 +166,10 @@ async def running_echoes(
     """Exchange echoes during the block, by default between all pairs."""
     echoes = Echoes(network.addresses, pairs, period_s)
     async with contextlib.AsyncExitStack() as stack:
-        transports = []
-        for node in range(len(network.addresses)):
+        transports = {}
+        for node in sorted(set().union(*echoes.pairs)):
             responder = functools.partial(echoes.responder, node)
-            transports.append(await network.listen(node, PORT, responder))
+            transports[node] = await network.listen(node, PORT, responder)
             stack.callback(transports[node].close)
         group = await stack.enter_async_context(asyncio.TaskGroup())
         for pair in echoes.pairs:

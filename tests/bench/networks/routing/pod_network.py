@@ -57,6 +57,10 @@ class PodNetwork:
         await injector.add(faults)
         self._cuts += faults
 
+    def crash(self, node: int) -> contextlib.AbstractAsyncContextManager[None]:
+        """Kill a node for the duration of a block."""
+        return self._cluster.crash(self._name(node))
+
     async def heal(self) -> None:
         """Repair all links."""
         injector = await self._cluster._injector()
@@ -68,11 +72,15 @@ class PodNetwork:
 
 
 @contextlib.asynccontextmanager
-async def pod_network(network: str, graph: Graph, **settings: float) -> AsyncIterator[PodNetwork]:
-    """Run a cluster with the nodes of the graph, without cuts."""
+async def pod_network(
+    network: str, graph: Graph, topology: str | None = None, **settings: float
+) -> AsyncIterator[PodNetwork]:
+    """Run a cluster with the nodes of the graph, without cuts; by default a full mesh."""
     name = f"{Path(network).stem}-{graph.name}-{os.getpid()}"
     file = {"network": settings} if settings else None
-    cluster = podwire.Cluster(file, name=name, nodes=graph.nodes, network=network, dns=False)
+    cluster = podwire.Cluster(
+        file, name=name, nodes=graph.nodes, network=network, topology=topology, dns=False
+    )
     async with cluster:
         yield await start_pods(cluster, range(graph.nodes))
 
