@@ -206,7 +206,7 @@ class GossipNode(NodeNetwork):
             self._member,
             self._dataplane.tunnels,
             self._routes,
-            probe_interval_s=network.settings.probe_interval_s,
+            settings=network.settings,
             gate=env.gate,
             receive=self._daemon.receive,
             update=self._daemon.update,

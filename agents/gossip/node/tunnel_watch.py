@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.membership import Membership
+    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.outbox import Datagram
     from podwire.agents.gossip.core.routing import PodRoutes
     from podwire.agents.gossip.node.dataplane import Tunnel
@@ -46,7 +47,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         tunnels: Mapping[int, Tunnel],
         routes: PodRoutes,
         *,
-        probe_interval_s: float,
+        settings: GossipSettings,
         gate: Gate,
         receive: Callable[[bytes, int, int], None],
         update: Callable[[], None],
@@ -54,7 +55,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._member = member
         self._tunnels = tunnels
         self._routes = routes
-        self._is_woken_often = probe_interval_s <= MAX_CHECK_S
+        self._is_woken_often = settings.probe_interval_s <= MAX_CHECK_S
         self._gate = gate
         self._receive = receive
         self._update = update
@@ -62,7 +63,8 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._counters = {family: CorrectedCounters() for family in tunnels}
         self._sent = dict.fromkeys(tunnels, 0)
         self._busy_until = dict.fromkeys(tunnels, 0.0)
-        self._pace = ReadingPace()
+        # Off for replay files before 0.7.0.
+        self._pace = ReadingPace(hurries_detours=settings.complete_detours)
         self._timer: asyncio.TimerHandle | None = None
 
     async def run(self, network: StackNetwork) -> None:
@@ -100,7 +102,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
             self._timer = None
         is_busy = now < max(self._busy_until.values())
         if is_busy or not self._is_woken_often:
-            pause_s = self._pace.next_pause_s(sent_to, now)
+            pause_s = self._pace.next_pause_s(sent_to, now, has_relays=bool(self._member.next_hops))
             self._timer = self._loop.call_later(pause_s if is_busy else MAX_CHECK_S, self._recheck)
 
     def _recheck(self) -> None:

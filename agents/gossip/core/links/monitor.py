@@ -314,8 +314,8 @@ class LinkMonitor:
             return
         if link.silent_since is None and link.is_up:
             return
-        if not link.is_up and not self._is_freshly_silent(link, now):
-            # The verdict may be from the time when the node was dead.
+        if not (link.is_up or self._is_freshly_silent(link, now) or address in self._urgent):
+            # The verdict, which is not advertised, may be from the time when the node was dead.
             link.reopen(now)
             self._pinger.schedule(link)
             self.down.discard(address)
@@ -428,7 +428,8 @@ class LinkMonitor:
         self.down.remove(address)
         self.has_changes = True
         # An outage that was never advertised may have been the peer's, and acks may only be late.
-        was_advertised = graph.own in graph.nodes and address in graph.report(graph.own).down
+        was_advertised = address in graph.down_links_of(graph.own)
+        self._urgent.discard(address)
         if not policy.is_host_busy and link.round_trip.seconds <= policy.timeout_s:
             if was_advertised or link.estimate.cost.is_flapping:
                 link.estimate.add_outage(link.down_at, now)

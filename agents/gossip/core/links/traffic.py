@@ -33,16 +33,22 @@ class ReadingPace:
     """Reads the counters about once for each packet on the busiest link.
 
     Only such a link loses many packets in a pause; many slow flows are not worth the CPU time.
+    A node with relays reads twice as often, since its links may have no witness to save time later.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, hurries_detours: bool = True) -> None:
+        self._hurries_detours = hurries_detours
         self._sent: dict[int, int] = {}
         self._sent_at = -math.inf
 
-    def next_pause_s(self, sent: Mapping[int, int], now: float) -> float:
+    def next_pause_s(
+        self, sent: Mapping[int, int], now: float, *, has_relays: bool = False
+    ) -> float:
         """Take the packets sent to each neighbor, and return the time until the next reading."""
         new = [count - self._sent.get(neighbor, 0) for neighbor, count in sent.items()]
         spacing_s = (now - self._sent_at) / max([1, *new])
+        if has_relays and self._hurries_detours:
+            spacing_s /= 2
         if any(new):
             self._sent, self._sent_at = dict(sent), now
         return min(max(spacing_s, MIN_READING_PAUSE_S), MAX_READING_PAUSE_S)

@@ -62,7 +62,10 @@ async def time_outage(echoes: Echoes, began: float) -> float:
     if recovery_s is None:
         raise RuntimeError(f"{echoes.pairs[0]} has no detour after {RECOVERY_LIMIT_S:.0f} s")
     recovered_at = began + recovery_s
-    return recovered_at - echoes.first_loss_at(recovered_at)
+    first_loss_at = echoes.first_loss_at(recovered_at)
+    if first_loss_at < began - PERIOD_S:
+        raise RuntimeError("echoes were lost before the fault; is the host overloaded?")
+    return recovered_at - first_loss_at
 
 
 async def run_trial(network: PodNetwork, link: Link) -> Trial:

@@ -93,8 +93,23 @@ def test_a_dead_relay_takes_one_timeout(links: set[Link], flow: Link, relay: int
 def test_the_node_that_reports_its_link_to_a_dead_relay_still_suspects_it() -> None:
     network = converged(ring(8), (0, 3))
     network.kill(1)
+    # The relay's other neighbor cannot spread a suspicion.
+    network.graph.cuts.add((2, 3))
     network.run_until(network.now + 1.8)
     assert network.hosts[0].member.member("node-1").state is MemberState.SUSPECT
+
+
+def test_a_late_sign_of_life_leaves_an_advertised_link_to_its_retests() -> None:
+    near = Neighborhood(4, node(1, down=[2]))
+    near.cut(3)
+    assert near.links.down_links() == {3}
+    near.run(3)
+    near.links.is_alive(3, near.now)
+    assert near.links.down == {3}
+    near.silent.clear()
+    near.take_changes()
+    near.run(3)
+    assert (near.take_changes(), near.links.down_links()) == (True, set())
 
 
 def test_a_node_relays_again_when_it_has_reported_the_cut_too() -> None:
@@ -134,3 +149,14 @@ def test_an_earlier_replay_file_waits_for_the_suspicion() -> None:
     network.kill(1)
     assert outage_s(network, 0, 2) > 1
     assert network.link_updates == updates
+
+
+def test_a_relay_that_restarts_twice_does_not_make_its_link_flapping() -> None:
+    network = converged(ring(6), (0, 2))
+    for _ in range(2):
+        network.kill(1)
+        network.run_until(network.now + 1)
+        assert network.hosts[0].member.path_to("node-2")[0] == "node-5"
+        network.restart(1)
+        network.run_until(network.now + 4)
+        assert network.hosts[0].member.path_to("node-2") == ["node-1"]
