@@ -4,7 +4,7 @@
 
 Two nodes of a ring of eight exchange echoes through two relays.  Each trial starts new clusters for
 both systems, and the fault moves along the path from one trial to the next.  The outage begins with
-the first lost echo.  babeld's outage is proportional to the time between its hellos, which is set
+the first lost echo.  babeld's outage grows with the time between its hellos, which is set
 so that it sends as much as gossip on the idle ring.  The table also has their traffic under load.
 The host must be idle: an echo that waits a second for the CPU counts as lost.
 """

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.gossip.core.settings import GossipSettings
-from podwire.agents.gossip.core.streams import MemberState
 from tests.generated.routing.changes import Flow
 from tests.generated.routing.graph import Graph, both_ways
 from tests.generated.routing.network import Network
@@ -90,13 +89,13 @@ def test_a_dead_relay_takes_one_timeout(links: set[Link], flow: Link, relay: int
     assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
 
 
-def test_the_node_that_reports_its_link_to_a_dead_relay_still_suspects_it() -> None:
+def test_the_node_that_reports_its_link_to_a_dead_relay_keeps_probing_it() -> None:
     network = converged(ring(8), (0, 3))
     network.kill(1)
-    # The relay's other neighbor cannot spread a suspicion.
-    network.graph.cuts.add((2, 3))
-    network.run_until(network.now + 1.8)
-    assert network.hosts[0].member.member("node-1").state is MemberState.SUSPECT
+    network.run_until(network.now + MAX_OUTAGE_S)
+    member = network.hosts[0].member
+    assert member.next_hops["node-1"] == "node-7"
+    assert not member._router.knowledge.is_probed_by_others(member.member("node-1"), network.now)
 
 
 def test_a_late_sign_of_life_leaves_an_advertised_link_to_its_retests() -> None:
