@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.membership import Membership
-    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.outbox import Datagram
     from podwire.agents.gossip.core.routing import PodRoutes
+    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.node.dataplane import Tunnel
     from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.aio.stack import StackNetwork
