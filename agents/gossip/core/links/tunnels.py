@@ -40,7 +40,7 @@ RELAY_TOLERANCE: Final = 4.0
 # rate of loss, each ack roughly halves the chance that the tunnel was only unlucky.
 LOSSY_LINK_ACKS: Final = 20
 # The acks of small pings, without one of a full-sized ping, that prove a black hole.  If half of
-# all round trips fail, chance explains that in two of a million tests.
+# all round trips fail, chance explains that in six of a million tests.
 BLACK_HOLE_ACKS: Final = 12
 # The pause between two tests of a link's packet size.  It grows with the round trip, which spares
 # narrow links, and with the number of links under test, which bounds the rate of a node.
@@ -339,7 +339,11 @@ class SizeMonitor:
         self._due_at = min((test.due_at for test in self._tests.values()), default=math.inf)
 
     def _ping(self, route: Route, test: _SizeTest, now: float) -> None:
-        for is_full_sized in (True,) if test.has_failed else (True, False):
+        # A test begins with a small ping alone, whose ack waits until a burst has left the queue.
+        sizes = [True] if test.small_acks else []
+        if not test.has_failed:
+            sizes.append(False)
+        for is_full_sized in sizes:
             test.pings[self._send(route, is_full_sized)] = now, is_full_sized
             self._links.charge_ping()
         test.pings = dict(list(test.pings.items())[-MAX_SIZE_PINGS:])

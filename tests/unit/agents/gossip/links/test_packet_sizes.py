@@ -44,7 +44,7 @@ def test_a_working_link_gets_one_test_for_each_pause_with_missing_responses() ->
     near = Neighborhood()
     run_unbalanced(near, 5)
     near.run(60)
-    assert near.full_sized_at == [0, 2, 4, 6]
+    assert near.full_sized_at == [0.1, 2.2, 4.3, 6.4]
     assert (near.sizes.has_changes, near.sizes.get_timer()) == (False, math.inf)
 
 
@@ -87,7 +87,7 @@ def test_a_tunnel_that_drops_everything_is_no_black_hole() -> None:
     near = Neighborhood()
     near.blocked.add(TUNNEL)
     run_unbalanced(near, 29)
-    assert (near.sizes.black_holes(), len(near.full_sized_at)) == (set(), 15)
+    assert (near.sizes.black_holes(), near.full_sized_at) == (set(), [])
 
 
 @pytest.mark.parametrize("loss", [0.1, 0.5, 0.8])
@@ -108,21 +108,23 @@ def test_random_loss_is_no_black_hole(loss: float) -> None:
         sizes.handle_timer(now)
         while acks:
             sizes.acked(acks.pop(0), now)
-    assert (sizes.has_changes, next(numbers) > 900) == (False, True)
+    assert (sizes.has_changes, next(numbers) > 500) == (False, True)
 
 
 @pytest.mark.parametrize(("round_trip_s", "pause_s"), [(0.2, 6), (0.5, 15), (1.5, 20)])
 def test_a_narrow_link_is_tested_less_often(round_trip_s: float, pause_s: float) -> None:
     near = Neighborhood()
     near.delays[2] = round_trip_s
-    run_unbalanced(near, 45)
-    assert near.full_sized_at[:4] == pytest.approx([0, 2, 2 + pause_s, 2 + 2 * pause_s])
+    run_unbalanced(near, 46)
+    # Each full-sized ping waits for the ack of a small one.
+    expected = [round_trip_s, 2 * round_trip_s + pause_s, 3 * round_trip_s + 2 * pause_s]
+    assert near.full_sized_at[:3] == pytest.approx(expected)
 
 
 def test_many_links_share_one_rate() -> None:
     near = Neighborhood(41)
     run_unbalanced(near, 29, range(2, 42))
-    assert sorted(set(near.full_sized_at)) == [0, 10, 20]
+    assert sorted(set(near.full_sized_at)) == [0.1, 10.2, 20.3]
 
 
 def test_a_test_ends_with_its_link_or_its_node() -> None:
