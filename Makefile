@@ -20,7 +20,7 @@ unexport PYTHONDONTWRITEBYTECODE
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
   soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
-  docs docs-serve site generate screenshots terminal-picture animation \
+  docs docs-serve site generate screenshots terminal-picture animation lesson-picture \
   bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
 
@@ -283,6 +283,10 @@ terminal-picture: setup ## Regenerate the README's picture of terminals
 animation: setup ## Regenerate the README's animation
 	$(BIN)/python -m tools.screenshots.animation
 
+# The manual's picture of a lesson in a browser; it needs Chromium, Node.js and npm's registry.
+lesson-picture: setup ## Regenerate the picture of a lesson in a browser
+	$(BIN)/python -m tools.screenshots.lesson
+
 types: python-types dashboard-types ## Check the types of the Python code and the dashboard
 
 python-types: setup
@@ -411,7 +415,7 @@ bench: setup ## Print the benchmarks of startup and traffic
 bench-figures: setup ## Print the benchmarks of large clusters
 	$(BIN)/python -m tests.bench figures
 
-# Measures all of its tables, or those of SECTIONS, and writes them into the page.
+# Measures all of its tables, or those of SECTIONS, and writes them into the page and the README.
 bench-page: setup ## Measure the benchmarks, and write them into the manual [SECTIONS=NAMES]
 	$(BIN)/python -m tests.bench.results --write $(SECTIONS)
 

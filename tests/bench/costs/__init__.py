@@ -1,8 +1,8 @@
 """The working tree's costs compared with a release's: ``python -m tests.bench.costs [TOPIC ...]``.
 
 Each module of this package with a function ``rows(working: Tree, base: Tree) -> Iterator[Row]`` is
-a topic, and the benchmarks page shows its rows without the release's figures.  A topic
-follows these rules:
+a topic.  The benchmarks page shows its rows without the release's figures, unless README.md of this
+package has a table for it.  A topic follows these rules:
 
 - Its docstring describes the method.  The measured program uses only public interfaces, so that
   the release can run it too.

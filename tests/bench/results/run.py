@@ -9,23 +9,27 @@ import signal
 import subprocess
 import sys
 import time
+import tomllib
 import traceback
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from tests.bench import costs
-from tests.bench.results import page, starts, traffic, workloads
+from tests.bench.results import page, readme, starts, traffic, workloads
 from tests.bench.results.setup import TRIAL, Setup, Sizes
 from tests.bench.rows import machine, table_without
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
+    from pathlib import Path
 
     Section = Callable[[Setup], Iterator[str]]
 
-PAGE: Final = ROOT / "docs/benchmarks.md"
+PAGE: Final = "docs/benchmarks.md"
+# The sections with a table in this page are measured only when they are named.
+REGRESSIONS: Final = "tests/bench/costs/README.md"
 SECTIONS: Final = {
     "start": starts.start,
     "traffic": traffic.traffic,
@@ -79,24 +83,40 @@ def _measure(section: Section, setup: Setup, within_s: float | None) -> str | No
 
 
 def _source() -> str:
-    """Describe the host and the commit."""
+    """Describe the host, the version and the commit."""
+    # The installed metadata keeps the previous version until the next installation.
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    source = f"{machine()}, Podwire {version}"
     command = ("git", "rev-parse", "--short=8", "HEAD")
     commit = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
-    return f"{machine()}, at commit {commit.strip()}" if commit else machine()
+    return f"{source} at commit {commit.strip()}" if commit else source
+
+
+def _regressions(root: Path) -> set[str]:
+    return set(page.blocks((root / REGRESSIONS).read_text()))
+
+
+def write(root: Path, name: str, table: str, source: str) -> None:
+    """Write a section's table into its page, and update the README's figures."""
+    path = root / (REGRESSIONS if name in _regressions(root) else PAGE)
+    path.write_text(page.with_table(path.read_text(), name, table, source))
+    path = root / "README.md"
+    path.write_text(readme.with_figures(path.read_text(), (root / PAGE).read_text()))
 
 
 def _options(arguments: Sequence[str], known: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.results")
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=", ".join(known))
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--write", action="store_true", help="update docs/benchmarks.md")
+    mode.add_argument("--write", action="store_true", help=f"update {PAGE} and the README")
     mode.add_argument("--trial", action="store_true", help="tiny sizes, and no costs.* by default")
     parser.add_argument("--pure", action="store_true", help="do not compile the packet path")
     parser.add_argument("--minutes", type=float, help="fail the sections that would take longer")
     options = parser.parse_args(arguments)
     if unknown := [name for name in options.sections if name not in known]:
         parser.error(f"unknown section {unknown[0]!r} (there are: {', '.join(known)})")
-    options.sections = options.sections or list(SECTIONS if options.trial else known)
+    of_the_page = [name for name in known if name not in _regressions(ROOT)]
+    options.sections = options.sections or (list(SECTIONS) if options.trial else of_the_page)
     return options
 
 
@@ -121,7 +141,7 @@ def main(arguments: Sequence[str]) -> int:
             if text is None:
                 failed.append(name)
             elif options.write:
-                PAGE.write_text(page.with_table(PAGE.read_text(), name, text, source))
+                write(ROOT, name, text, source)
     if failed:
         print(f"\nfailed sections: {' '.join(failed)}", file=sys.stderr)
     return 1 if failed else 0

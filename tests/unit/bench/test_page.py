@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import shutil
+from typing import TYPE_CHECKING
+
 import pytest
 
+from tests.bench.results import run
 from tests.bench.results.page import BLOCK, NEW_BLOCKS, SUMMARY, with_table
 from tests.bench.rows import Row, table_without
 from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 PAGE = """\
 <!-- bench source -->
@@ -70,3 +77,29 @@ def test_the_real_page_has_well_formed_markers() -> None:
     assert len(set(names)) == page.count("<!-- bench ") == page.count("<!-- end")
     assert SUMMARY in names
     assert page.count(NEW_BLOCKS) == 1
+
+
+def changed_files(root: Path, section: str, table: str) -> dict[str, str]:
+    """Write a table into copies of the real pages; return the changed ones, each as one line."""
+    names = ("README.md", run.PAGE, run.REGRESSIONS)
+    for name in names:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, root / name)
+    run.write(root, section, table, "a new host")
+    return {
+        name: " ".join(text.split())
+        for name in names
+        if (text := (root / name).read_text()) != (ROOT / name).read_text()
+    }
+
+
+def test_the_readme_gets_new_figures_and_the_source_of_each(tmp_path: Path) -> None:
+    table = "| Nodes | Start | Memory of a node |\n|---|---|---|\n| 1,000 | 12 s | 34 MB |"
+    changed = changed_files(tmp_path, "large", table)
+    assert set(changed) == {"README.md", run.PAGE}
+    for words in ("1,000 nodes in 12 s.", "and 34 MB of memory.", "; 1,000 nodes on a new host."):
+        assert words in changed["README.md"]
+
+
+def test_a_regression_measurement_stays_out_of_the_manual(tmp_path: Path) -> None:
+    assert set(changed_files(tmp_path, "costs.weave", "| new |")) == {run.REGRESSIONS}
