@@ -17,6 +17,7 @@ validation:
 
 hooks:
   - docs/tools/lessons_link.py
+  - docs/tools/output_blocks.py
   - docs/tools/redirects.py
   - docs/tools/repository_links.py
   - docs/tools/self_contained.py
@@ -50,7 +51,10 @@ plugins:
 # Only syntax that a code host renders too.
 markdown_extensions:
   - tables
-  - pymdownx.highlight
+  - pymdownx.highlight:
+      # For docs/tools/output_blocks.py and site.css.
+      pygments_lang_class: true
+      line_spans: __line
   - pymdownx.superfences
   - toc:
       permalink: true
@@ -125,10 +129,11 @@ nav:
           - cluster-file.md
           - python-api.md
           - extension-api.md
-      - Emulator:
+      - Features and limits:
           - features.md
           - metrics-and-limits.md
           - fields.md
+      - Emulator:
           - host.md
           - status.md
           - components.md

@@ -110,5 +110,6 @@ def _as_markdown(root: Path, path: str) -> str:
         )
     else:
         language = _LANGUAGES.get(found.suffix, found.suffix[1:] or "text")
-        body = md.fenced(found.read_text(encoding="utf-8"), language)
+        # The second class keeps a text file from being shown as a program's output.
+        body = md.fenced(found.read_text(encoding="utf-8"), f"{{.{language} .copy}}")
     return md.page(["---\nsearch: {exclude: true}\n---", f"# `{path}`", body])

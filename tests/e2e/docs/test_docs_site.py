@@ -40,10 +40,35 @@ INDEX = """\
 [not a link either](../missing.md)
 ```
 """
+LONG_LINE = "word " * 60
+BLOCKS = f"""\
+```sh
+echo {LONG_LINE}
+```
+
+```text
+{LONG_LINE}
+```
+
+```console
+$ echo
+{LONG_LINE}
+```
+
+```text
+a ──► {LONG_LINE}
+```
+
+Save this as `words.txt`:
+
+```text
+{LONG_LINE}
+```
+"""
 FILES = {
     "docs/index.md": INDEX,
     "docs/page.md": "# Page\n\n## Cluster.partition\n\nSplits the network.\n",
-    "docs/site.css": "",
+    "docs/site.css": (ROOT / "docs/site.css").read_text(),
     "DESIGN.md": "# Design\n\n## A & B\n\n[Back](docs/page.md#clusterpartition)\n",
     "examples/one/README.md": "# One\n\n[Source](main.py#L1)\n",
     "examples/one/main.py": 'print("<b>```</b>")\n',
@@ -200,3 +225,31 @@ async def test_search_and_redirects_work_without_other_hosts(site: Path, tmp_pat
         await page.evaluate(f"document.body.insertAdjacentHTML('beforeend', '{frame}')")
         await page.until(f"frames[0].location.href == '{origin}page.html#clusterpartition'")
         assert [url for url in page.requests if not url.startswith((origin, "data:"))] == []
+
+
+def test_a_linked_text_file_is_not_shown_as_output(tmp_path: Path) -> None:
+    site = build_site(tmp_path, {"docs/index.md": "[File](../a.conf)", "a.conf": "setting\n"})
+    text = (site / "repository/a.conf.html").read_text()
+    assert "language-text" in text
+    assert "no-copy" not in text
+
+
+@pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed")
+async def test_output_wraps_and_has_neither_a_box_nor_a_copy_button(tmp_path: Path) -> None:
+    app = web.Application()
+    app.router.add_static("/", build_site(tmp_path / "repository", {"docs/index.md": BLOCKS}))
+    describe = """[...document.querySelectorAll('.highlight')].map(block => {
+        const code = block.querySelector('code');
+        return [
+            block.querySelector('button') ? 'button' : '',
+            getComputedStyle(code).backgroundColor === 'rgba(0, 0, 0, 0)' ? '' : 'box',
+            code.scrollWidth > code.clientWidth ? 'scrolls' : 'wraps',
+        ].join(' ').trim();
+    })"""
+    async with TestServer(app, host="127.0.0.1") as server, browser(tmp_path) as page:
+        await page.go(str(server.make_url("/index.html")))
+        await page.until("document.querySelector('.highlight:last-of-type button') !== null")
+        command, output, session, diagram, file = await page.evaluate(describe)
+    assert command == file == "button box scrolls"
+    assert output == session == "wraps"
+    assert diagram == "box scrolls"
