@@ -110,6 +110,10 @@ _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _CODE_SPAN: Final = re.compile(r"(?<!`)(`{1,2})[^`\n]+\1(?!`)")
 _BLOCK_OR_COMMENT: Final = re.compile(r"^ *```.*?^ *```|<!--.*?-->", re.DOTALL | re.MULTILINE)
 _MEASURED_AT: Final = re.compile(r"at commit \w+")
+# The version that a result belongs to, which a test compares with the release's.
+_MEASURED_WITH: Final = re.compile(
+    r"\bwith\s+Podwire\s+\d\S+|\bPodwire\s+\d\S+\s+(?:passed|at\s+commit\s+[0-9a-f]+)\b"
+)
 _RELEASE_OR_COMMIT: Final = re.compile(
     r"""
     (?<![\w.:/-])                                  # not within an address, a tag or a name
@@ -162,6 +166,8 @@ def check(path: str, text: str) -> list[NonStandardWord]:
 
 def _releases_and_commits(path: str, text: str) -> Iterator[NonStandardWord]:
     text = _blank(_BLOCK_OR_COMMENT, text)
+    if path == "README.md" or path in MEASUREMENTS:
+        text = _blank(_MEASURED_WITH, text)
     if path in MEASUREMENTS:
         introduction, heading, rest = text.partition("\n## ")
         text = _blank(_MEASURED_AT, introduction) + heading + rest

@@ -155,6 +155,12 @@ def test_only_the_introduction_of_measurements_names_their_commit() -> None:
     assert found("docs/a.md", text) == [(1, "93f66010"), (4, "e2a90e0b")]
 
 
+def test_only_results_name_the_version_that_they_belong_to() -> None:
+    text = "Podwire\n0.5.0 at commit 93f66010, with Podwire 0.5.0. Podwire 0.5.0.dev0 passed.\n"
+    assert found("README.md", text) == found("docs/benchmarks.md", text) == []
+    assert len(found("docs/a.md", text)) == 4
+
+
 def test_the_listed_paths_exist() -> None:
     for pattern in (*wording.PUBLIC_API, f"{wording.DASHBOARD}**/*.js"):
         assert list(ROOT.glob(pattern)), pattern
