@@ -13,8 +13,10 @@ import pytest
 from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
 from podwire.agents.gossip.core.links.paths import last_hops
 from podwire.agents.gossip.core.links.report import Report, parse_report, with_report
-from podwire.agents.gossip.core.messages import Ack, Ping, emit_message
+from podwire.agents.gossip.core.messages import Ack, Ping, User, emit_message
+from podwire.agents.gossip.core.packets import parse_packet
 from podwire.agents.gossip.core.serf.member import SerfMember
+from podwire.agents.gossip.core.serf.messages import Relay, emit_serf
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.tags import NodeTags, emit_tags, parse_tags
@@ -240,3 +242,13 @@ def test_a_node_of_0_6_0_answers_a_full_sized_ping_and_avoids_a_black_hole() -> 
     report = Report(lossy=frozenset([2]), no_large_packets=frozenset([2]))
     released_parse = importlib.import_module("gossip_0_6_0.links.report").parse_report
     assert released_parse(with_report(emit_tags({}), report)).avoids(2)
+
+
+def test_a_node_of_0_6_0_passes_on_a_response_that_counts_its_hops() -> None:
+    member_class = importlib.import_module("gossip_0_6_0.serf.member").SerfMember
+    member = member_class("node-1", 2, rng=random.Random(0), now=0.0)
+    relay = Relay(3, 7946, "node-2", b"response", hops=1)
+    member.receive_datagram(emit_message(User(emit_serf(relay))), 1, 7946, now=0.0)
+    (sent,) = member.datagrams_to_send()
+    assert sent.ip == 3
+    assert User(b"response") in parse_packet(sent.data)
