@@ -24,6 +24,7 @@ quantizes them with hysteresis into one ``Cost``:
 - a *penalty* for an outage, which runs out.  Another outage before then makes the link flapping.
 
 While an estimate is uncertain, the ``sampler`` sends further pings, from one budget for each node.
+It holds the cost of a link whose round trip keeps moving, which is the sign of load (``queues``).
 
 **Paths.**  ``advertiser`` puts the exceptions into a serf tag (``report``).  ``flooding`` brings it
 to every node, ``digests`` finds those that missed it, and ``merges`` ends a partition.  ``graph``

@@ -63,6 +63,8 @@ class Estimator:
     def __init__(self, policy: LinkPolicy) -> None:
         self.cost = Cost()
         self.loss = 0.0
+        # The measured round trip, which is part of the cost only if paths follow latency.
+        self.latency_ms = 0
         # The acks since the last gap, and the longest gap since the link was last clean.
         self.streak = 0
         self.longest_gap_s = 0.0
@@ -81,13 +83,12 @@ class Estimator:
             return
         limit_s = SLOW_TIMEOUTS * self._policy.timeout_s / (2 if self.cost.is_slow else 1)
         self.cost = self.cost._replace(is_slow=peak_s > limit_s)
-        if not self._policy.measures_latency:
-            return
         self._round_trips_ms = [*self._round_trips_ms, 1000 * seconds][-MAX_ROUND_TRIPS:]
         if evidence_ms := self._evidence_of_change():
             latency_ms = _median(evidence_ms)
-            rounded_ms = round(latency_ms) if latency_ms > LATENCY_STEP_MS else 0
-            self.cost = self.cost._replace(round_trip_ms=rounded_ms)
+            self.latency_ms = round(latency_ms) if latency_ms > LATENCY_STEP_MS else 0
+            if self._policy.measures_latency:
+                self.cost = self.cost._replace(round_trip_ms=self.latency_ms)
 
     def _evidence_of_change(self) -> list[float]:
         """Return the round trips that prove the cost wrong, if there are any.
@@ -109,20 +110,25 @@ class Estimator:
 
     def _distance_ms(self, round_trips_ms: list[float]) -> float:
         """Return how far the cost is outside the range of some round trips; negative inside."""
-        known_ms = self.cost.round_trip_ms
+        known_ms = self.latency_ms
         return max(min(round_trips_ms) - known_ms, known_ms - max(round_trips_ms))
+
+    @property
+    def has_latency(self) -> bool:
+        """True if there have been enough round trips to measure the latency."""
+        return len(self._round_trips_ms) >= ROUND_TRIPS
 
     @property
     def is_latency_uncertain(self) -> bool:
         """True if there are too few round trips, or the last one contradicts the cost."""
-        return len(self._round_trips_ms) < ROUND_TRIPS or self._differs(self._round_trips_ms[-1])
+        return not self.has_latency or self._differs(self._round_trips_ms[-1])
 
     @property
     def _step_ms(self) -> float:
-        return max(LATENCY_STEP_MS, LATENCY_STEP * self.cost.round_trip_ms)
+        return max(LATENCY_STEP_MS, LATENCY_STEP * self.latency_ms)
 
     def _differs(self, round_trip_ms: float) -> bool:
-        return abs(round_trip_ms - self.cost.round_trip_ms) > self._step_ms
+        return abs(round_trip_ms - self.latency_ms) > self._step_ms
 
     # -- loss --------------------------------------------------------------------------------------
 

@@ -259,6 +259,10 @@ class LinkMonitor:
         """Take note that a neighbor has been sent pod packets."""
         self._link(address).used_at = now
 
+    def count_load(self, family: int, packets: int, now: float) -> None:
+        """Take the pod packets that the tunnel of an IP family has carried so far."""
+        self._sampler.load.observe(family, packets, now)
+
     def traffic_stopped(self, address: int, family: int, now: float) -> None:
         """Test a link whose tunnel is silent; that is urgent, because pods are losing packets."""
         self.check(address, now)

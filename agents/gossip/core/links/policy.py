@@ -30,6 +30,7 @@ class LinkPolicy:
     hold_down_s: float = 0.0
     measures_latency: bool = False
     hurries_detours: bool = True
+    holds_queues: bool = True
 
     @classmethod
     def of(cls, settings: GossipSettings) -> LinkPolicy:
@@ -40,6 +41,7 @@ class LinkPolicy:
             hold_down_s=settings.flap_hold_down_s,
             measures_latency=settings.measures_latency,
             hurries_detours=settings.complete_detours,  # off for replay files before 0.7.0
+            holds_queues=settings.complete_detours,  # off for replay files before 0.7.0
         )
 
     @property

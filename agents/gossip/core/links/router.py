@@ -322,6 +322,7 @@ class Router:
             if self._graph.is_peer(address := self._graph.address_of(name))
         }
         busy, unbalanced, long_unbalanced, silent = self._traffic[family].observe(by_address, now)
+        self._links.count_load(family, sum(map(sum, by_address.values())), now)
         for address in unbalanced:
             self.knowledge.neighbor_is_unbalanced(address, now)
             if self._tests_sizes:

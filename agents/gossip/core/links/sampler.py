@@ -11,6 +11,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.links.estimator import CLEAN_STREAK, MEMORY_S, PROBATION_S, Cost
+from podwire.agents.gossip.core.links.queues import Load, Queue, penalty_of_untried_links_ms
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -53,6 +54,7 @@ class Sampler:
     ) -> None:
         self.costs: dict[int, Cost] = {}
         self.lossy: set[int] = set()
+        self.load = Load()
         self.review_at = -math.inf if policy.measures_latency else math.inf
         self._graph = graph
         self._pinger = pinger
@@ -61,21 +63,27 @@ class Sampler:
         self._on_change = on_change
         # The links that have a history or a cost, each with the cost that was last seen.
         self._followed: dict[Link, Cost] = {}
+        # The queues of the links whose latency has been measured.
+        self._queues: dict[Link, Queue] = {}
         self._reference: Link | None = None
         self._saved, self._saved_at = 0.0, -math.inf
 
     def follow(self, link: Link, now: float) -> None:
         """Take note that a link's estimate may have changed."""
         estimate = link.estimate
-        is_new = estimate.has_history and link not in self._followed
-        if is_new or estimate.cost != self._followed.get(link, Cost()):
-            self._followed[link] = estimate.cost
+        if estimate.has_latency and self._policy.holds_queues and link not in self._queues:
+            self._queues[link] = Queue(estimate.latency_ms)
+        cost = self._update_cost(link, now)
+        is_new = self._has_history(link, now) and link not in self._followed
+        if is_new or cost != self._followed.get(link, Cost()):
+            self._followed[link] = cost
             # The acks of a peer that has stalled look slow until the next ping has returned.
             wait_s = self._policy.quick_s if estimate.cost.is_slow else 0.0
             self.review_at = min(self.review_at, now + wait_s)
 
     def forget(self, link: Link, now: float) -> None:
         """Withdraw the cost of a link."""
+        self._queues.pop(link, None)
         if self._followed.pop(link, None) is not None:
             self.review_at = now
 
@@ -107,10 +115,25 @@ class Sampler:
         elif address in graph.cut_off or address in graph.failed or now - link.down_at > MEMORY_S:
             # A partition, a death or a lasting cut is no flapping.
             estimate.expire(math.inf)
-        if not estimate.has_history and estimate.cost == Cost():
+        self._followed[link] = self._update_cost(link, now)
+        if not self._has_history(link, now) and estimate.cost == Cost():
             del self._followed[link]
 
+    def _has_history(self, link: Link, now: float) -> bool:
+        queue = self._queues.get(link)
+        return link.estimate.has_history or (queue is not None and queue.has_history(now))
+
     # -- costs -------------------------------------------------------------------------------------
+
+    def _update_cost(self, link: Link, now: float) -> Cost:
+        """Return a link's estimated cost, or the one that is held because of its queue."""
+        estimate, queue = link.estimate, self._queues.get(link)
+        if queue is None:
+            return estimate.cost
+        queue.update(estimate.latency_ms, self.load, now)
+        if self._policy.hold_down_s and (estimate.cost.is_lossy or not link.is_up):
+            queue.note_failure(is_down=not link.is_up)
+        return queue.applied_to(estimate.cost, uses_latency=self._policy.measures_latency)
 
     def _update_costs(self, links: list[Link], now: float) -> None:
         lossy = {link.route.target for link in links if link.estimate.cost.is_lossy}
@@ -121,13 +144,23 @@ class Sampler:
         self.lossy, self._reference = lossy, None
         avoided = self._compare_loss(now) if lossy else set()
         costs = {}
-        for link in self._followed:
-            cost = link.estimate.cost._replace(is_lossy=link.route.target in avoided)
+        for link, followed in self._followed.items():
+            cost = followed._replace(is_lossy=link.route.target in avoided)
             if cost != Cost():
                 costs[link.route.target] = cost
+        if self._policy.measures_latency:
+            self._penalize_untried_links(costs)
         if costs != self.costs:
             self.costs = costs
             self._on_change()
+
+    def _penalize_untried_links(self, costs: dict[int, Cost]) -> None:
+        if penalty_ms := penalty_of_untried_links_ms(self._queues.values()):
+            for link, queue in self._queues.items():
+                if not queue.is_held:
+                    cost = costs.get(link.route.target, Cost())
+                    round_trip_ms = cost.round_trip_ms + penalty_ms
+                    costs[link.route.target] = cost._replace(round_trip_ms=round_trip_ms)
 
     def _compare_loss(self, now: float) -> set[int]:
         """Return the lossy links that paths should avoid; choose a reference if that is open."""
@@ -176,9 +209,14 @@ class Sampler:
             return WATCH_PAUSE_S, 1
         if policy.measures_latency and estimate.is_latency_uncertain and not policy.is_host_busy:
             return 2 * policy.retry_s, 1
-        if cost.is_lossy or cost.is_slow:
+        if cost.is_lossy or cost.is_slow or self._may_queue(link, now):
             return policy.timeout_s, 1
         return REVIEW_S * len(self._graph.nodes) if policy.measures_latency else math.inf, 1
+
+    def _may_queue(self, link: Link, now: float) -> bool:
+        """True if the latency of a link that pods have used has just changed."""
+        queue = self._queues.get(link)
+        return queue is not None and queue.is_moving(now) and now - link.used_at < MEMORY_S
 
     def _needs_watch(self, link: Link, now: float) -> bool:
         """True on probation, if pods use the link or would do so without its penalty."""
