@@ -6,6 +6,7 @@ import importlib
 import itertools
 import random
 import sys
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -20,11 +21,14 @@ from podwire.agents.gossip.core.serf.messages import Relay, emit_serf
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.tags import NodeTags, emit_tags, parse_tags
+from tests.generated.routing.cases import case_of
 from tests.generated.routing.changes import Flow
 from tests.generated.routing.families import cuts_of
 from tests.generated.routing.graph import Graph, both_ways
 from tests.generated.routing.network import Network
 from tests.generated.routing.observation import follow_routes, name_of
+from tests.generated.routing.report import describe
+from tests.generated.routing.runner import run_case
 from tests.generated.routing.traffic import start_flow
 from tests.released.checkout import export
 
@@ -112,7 +116,7 @@ class ReleasedNode:
 
 
 class LinkStateNode(ReleasedNode):
-    """A member of 0.4.0 or 0.5.0, which routes by itself."""
+    """A member of 0.4.0 or later, which routes by itself."""
 
     def __init__(self, package: str, name: str, ip: int, **options: Any) -> None:
         streams = importlib.import_module(f"{package}.streams")
@@ -173,6 +177,22 @@ def test_released_nodes_take_part_in_a_recovery(
     network.graph.cuts.clear()
     network.run_until(13)
     assert not any(host.member.next_hops or host.failed for host in network.hosts.values())
+
+
+@pytest.mark.parametrize(
+    ("seed", "theme"), list(enumerate(["rapid", "failover", "black-holes", "load"]))
+)
+def test_every_second_node_of_0_6_0_adds_no_fault_but_its_own(seed: int, theme: str) -> None:
+    """In particular, no loop lasts."""
+
+    def create(name: str, ip: int, **options: Any) -> Any:
+        if (ip + seed) % 2:
+            return LinkStateNode("gossip_0_6_0", name, ip, **options)
+        return SerfMember(name, ip, **options)
+
+    case = replace(case_of(seed, 5, "ring", theme), uses_serf=True)
+    result = run_case(case, member_class=create)
+    assert result.criteria <= {"slow-failover", "black-hole", "route-changes"}, describe(result)
 
 
 @pytest.mark.parametrize("other", [*LINK_STATE_RELEASES, "hops"])

@@ -7,10 +7,12 @@ import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+import networkx as nx
+
 from tests.generated.routing import limits
 from tests.generated.routing.changes import Case, Change, Flow, Kind, Step
 from tests.generated.routing.families import FAMILIES, cuts_of
-from tests.generated.routing.graph import Flap, Graph, Paths, Use, both_ways
+from tests.generated.routing.graph import FULL_SIZE, Flap, Graph, Paths, Use, both_ways
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,18 +32,35 @@ THEMES = {
     "healthy": 2,
     "flapping": 12,
     "rapid": 18,
+    "failover": 12,
+    "black-holes": 8,
+    "load": 6,
+    "impaired": 6,
 }
 # The largest drawn cluster of the themes that cost the most CPU time.
-MAX_DRAWN_NODES = {"flapping": 12, "rapid": 16}
+MAX_DRAWN_NODES = {
+    "flapping": 12,
+    "rapid": 16,
+    "failover": 16,
+    "black-holes": 12,
+    "load": 8,
+    "impaired": 8,
+}
 FAMILY_WEIGHTS = dict.fromkeys(FAMILIES, 1) | {"mesh": 2, "random": 4}
 # A longer line or ring has paths that exceed a packet's TTL.
 MAX_LINE = 60
 # All pairs of 30 nodes; larger clusters get a sample.
 MAX_FLOWS = 435
 # The criteria of these themes compare with version 0.3.0 or count hops.
-ONLY_BY_HOPS = ("healthy", "one-death", "uniform-loss")
+ONLY_BY_HOPS = ("healthy", "one-death", "uniform-loss", "failover")
 # The share of the other themes' cases that route by latency.
 LATENCY_SHARE = 0.22
+LATENCY_SHARES = {"load": 0.75}
+# These themes need a second path, so a drawn graph that has none becomes a ring.
+NEED_DETOURS = ("failover", "load")
+WITHOUT_DETOURS = ("line", "star", "tree")
+# In bits per second.
+NARROW_RATES = (128_000, 256_000, 500_000)
 
 
 def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "", metric: str = "") -> Case:
@@ -52,17 +71,20 @@ def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "", metric
     if nodes > MAX_LINE:
         del families["line"], families["ring"]
     drawn_family, drawn_theme = _weighted(rng, families), _weighted(rng, THEMES)
-    family, theme = family or drawn_family, theme or drawn_theme
+    theme = theme or drawn_theme
+    if theme in NEED_DETOURS and drawn_family in WITHOUT_DETOURS:
+        drawn_family = "ring"
+    family = family or drawn_family
     nodes = nodes or min(drawn_nodes, MAX_DRAWN_NODES.get(theme, drawn_nodes))
     if theme in ("healthy", "one-death"):
         family = "mesh"
     steps = _Generator(rng, nodes, theme).steps(family)
     uses_serf = theme == "healthy" or rng.random() < 0.5
-    drawn_metric = "latency" if rng.random() < LATENCY_SHARE else "hops"
+    drawn_metric = "latency" if rng.random() < LATENCY_SHARES.get(theme, LATENCY_SHARE) else "hops"
     metric = "hops" if theme in ONLY_BY_HOPS else metric or drawn_metric
     if metric == "latency":
         steps = (steps[0], _uneven_delays(rng, nodes), *steps[1:])
-    return Case(seed, nodes, steps, family, theme, uses_serf, metric)
+    return Case(seed, nodes, steps, family, theme, uses_serf, metric, rng.random() < 0.5)
 
 
 def _uneven_delays(rng: random.Random, nodes: int) -> Step:
@@ -115,6 +137,12 @@ class _Generator:
             self._draw_flaps()
         elif self._theme == "rapid":
             self._draw_rapid_steps()
+        elif self._theme == "failover":
+            self._draw_failovers()
+        elif self._theme == "load":
+            self._draw_impairments(self._transfer_over_narrow_links())
+        elif self._theme == "impaired":
+            self._draw_impairments(self._mix_of_impairments())
         else:
             self._draw_steps()
         self._steps[-1] = replace(self._steps[-1], interrupted_after_s=None)
@@ -131,6 +159,7 @@ class _Generator:
             "loss": [self._lose],
             "latency": [self._delay],
             "hidden": hidden,
+            "black-holes": [self._lower_mtu],
             "mixed": [*nodes, self._lose, self._lose, self._delay, self._delay, *hidden],
         }[self._theme]
         further = {"links": 4, "nodes": 3, "mixed": 4}.get(self._theme, 2)
@@ -165,6 +194,23 @@ class _Generator:
             for step in self._steps[first:]
         ]
 
+    def _draw_failovers(self) -> None:
+        """Start a busy flow, if possible on a cycle, and break its current path repeatedly."""
+        rng, graph = self._rng, nx.Graph(self._graph.links())
+        blocks = nx.biconnected_components(graph)
+        pairs = list(itertools.permutations(sorted(max(blocks, key=len)), 2))
+        pair = rng.choice([(a, b) for a, b in pairs if not graph.has_edge(a, b)] or pairs)
+        self._steps[-1] = replace(self._steps[-1], interrupted_after_s=None)
+        self._steps.append(Step(flows=(Flow(*pair, rng.choice((0.02, limits.BUSY_INTERVAL_S))),)))
+        for _ in range(rng.randint(1, 3)):
+            kind = rng.choice((Kind.DEATH_ON_PATH, Kind.DEATH_ON_PATH, Kind.CUT_ON_PATH))
+            self._steps.append(Step((Change(kind, pair, value=rng.random()),)))
+
+    def _draw_impairments(self, changes: list[Change]) -> None:
+        """Apply some impairments together, and then end them."""
+        self._add(*changes)
+        self._add(*(change._replace(value=0.0) for change in changes))
+
     def _add(self, *changes: Change, flows: tuple[Flow, ...] = (), at_least_s: float = 0.0) -> None:
         step = Step(changes, flows, at_least_s)
         is_brief = step.kinds <= {Kind.CUT, Kind.HEAL, Kind.DEATH, Kind.RESTART}
@@ -182,7 +228,12 @@ class _Generator:
         used = set(both_ways([(flow.source, flow.target) for flow in self._flows]))
         unused = [pair for pair in pairs if pair not in used]
         return tuple(
-            Flow(*rng.sample(pair, 2), round(rng.uniform(0.2, 1.0), 2), self._traffic != "one-way")
+            Flow(
+                *rng.sample(pair, 2),
+                interval_s=round(rng.uniform(0.2, 1.0), 2),
+                is_echoed=self._traffic != "one-way",
+                is_full_size=self._theme == "black-holes" and rng.random() < 0.6,
+            )
             for pair in rng.sample(unused, min(count, len(unused)))
         )
 
@@ -329,6 +380,46 @@ class _Generator:
         if links := self._some_links(2):
             self._add(Change(Kind.DROP_TUNNEL, links=self._directions(links)))
 
+    def _lower_mtu(self) -> None:
+        if links := self._some_links(2):
+            mtu = self._rng.choice((1280, 1400, FULL_SIZE - 1))
+            self._add(Change(Kind.MTU, links=self._directions(links), value=mtu))
+
+    def _transfer_over_narrow_links(self) -> list[Change]:
+        """Return a transfer beside a flow, and a rate for its sender's links or for all."""
+        rng, flow = self._rng, self._rng.choice(self._flows)
+        links = self._graph.links()
+        if rng.random() < 0.6:
+            links = [link for link in links if flow.source in link]
+        rate = rng.choice(NARROW_RATES)
+        window = round(rng.uniform(0.2, 1.0) * limits.QUEUE_S * rate / (8 * FULL_SIZE))
+        return [
+            Change(Kind.RATE, links=both_ways(links), value=rate),
+            Change(Kind.TRANSFER, links=((flow.source, flow.target),), value=window),
+        ]
+
+    def _mix_of_impairments(self) -> list[Change]:
+        """Return some of one-way loss, corruption, jitter, narrow links and a slow node."""
+        rng = self._rng
+
+        def on_some_links(kind: Kind, *values: float) -> Change:
+            return Change(
+                kind, links=self._directions(self._some_links(2)), value=rng.choice(values)
+            )
+
+        losses = [
+            Change(
+                Kind.LOSS, links=tuple(self._some_links(2)), value=rng.choice((0.05, 0.1, 0.2, 0.4))
+            ),
+            on_some_links(Kind.CORRUPTION, 0.02, 0.05, 0.2),
+        ]
+        delays = [
+            on_some_links(Kind.JITTER, 0.02, 0.1, 0.3),
+            on_some_links(Kind.RATE, *NARROW_RATES),
+            Change(Kind.SLOW_NODE, (self._some_node(),), value=rng.choice((0.05, 0.2, 0.5))),
+        ]
+        return rng.sample(losses, rng.randint(1, 2)) + rng.sample(delays, rng.randint(1, 3))
+
     def _end_impairment(self) -> None:
         graph = self._graph
         endings = (
@@ -336,6 +427,7 @@ class _Generator:
             Change(Kind.LATENCY, links=tuple(graph.latency_s)),
             Change(Kind.RESUME_FORWARDING, tuple(sorted(graph.not_forwarding))),
             Change(Kind.RESTORE_TUNNEL, links=tuple(sorted(graph.tunnel_drops))),
+            Change(Kind.RESTORE_MTU, links=tuple(graph.mtu)),
         )
         if possible := [change for change in endings if change.links or change.nodes]:
             self._add(self._rng.choice(possible))

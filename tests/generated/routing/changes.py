@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from tests.generated.routing.graph import Flap, Graph, Link
 
 # A description lists at most this many links.
 MAX_LISTED = 40
 
+Key = TypeVar("Key")
+
 
 class Kind(enum.StrEnum):
-    """The kinds of changes.  A value of 0 ends a loss or a latency, and no ``flap`` a flap."""
+    """The kinds of changes.  A value of 0 ends one that has a value, and no ``flap`` a flap."""
 
     CUT = "cut"
     HEAL = "heal"
@@ -29,6 +33,25 @@ class Kind(enum.StrEnum):
     RESUME_FORWARDING = "resume forwarding"
     DROP_TUNNEL = "drop tunnel"
     RESTORE_TUNNEL = "restore tunnel"
+    MTU = "MTU"
+    RESTORE_MTU = "restore MTU"
+    CORRUPTION = "corruption"
+    JITTER = "jitter"
+    RATE = "rate"
+    TRANSFER = "transfer"
+    SLOW_NODE = "slow node"
+    # These two hit the current path between their nodes; ``aiming`` makes them a death or a cut.
+    DEATH_ON_PATH = "death on the path"
+    CUT_ON_PATH = "cut on the path"
+
+
+VALUE_FORMATS = {
+    **dict.fromkeys((Kind.LOSS, Kind.UNIFORM_LOSS, Kind.CORRUPTION), "{:.0%}"),
+    **dict.fromkeys((Kind.LATENCY, Kind.JITTER, Kind.SLOW_NODE), "{} s"),
+    Kind.MTU: "{:.0f} bytes",
+    Kind.RATE: "{:.0f} bit/s",
+    Kind.TRANSFER: "with a window of {:.0f}",
+}
 
 
 class Change(NamedTuple):
@@ -53,11 +76,25 @@ class Change(NamedTuple):
                 for link in self.links:
                     del graph.flaps[link]
             case Kind.LOSS:
-                self._set_values(graph.loss)
+                self._set_values(graph.loss, self.links)
+                graph.corrupting.difference_update(self.links)
+            case Kind.CORRUPTION:
+                self._set_values(graph.loss, self.links)
+                graph.corrupting.update(self.links)
             case Kind.UNIFORM_LOSS:
                 graph.uniform_loss = self.value
             case Kind.LATENCY:
-                self._set_values(graph.latency_s)
+                self._set_values(graph.latency_s, self.links)
+            case Kind.MTU | Kind.RESTORE_MTU:
+                self._set_values(graph.mtu, self.links)
+            case Kind.JITTER:
+                self._set_values(graph.jitter_s, self.links)
+            case Kind.RATE:
+                self._set_values(graph.rates, self.links)
+            case Kind.TRANSFER:
+                self._set_values(graph.transfers, self.links)
+            case Kind.SLOW_NODE:
+                self._set_values(graph.pauses_s, self.nodes)
             case Kind.DEATH:
                 graph.dead.update(self.nodes)
             case Kind.RESTART:
@@ -73,19 +110,17 @@ class Change(NamedTuple):
             case Kind.RESTORE_TUNNEL:
                 graph.tunnel_drops.difference_update(self.links)
 
-    def _set_values(self, values: dict[Link, float]) -> None:
-        for link in self.links:
+    def _set_values(self, values: dict[Key, float], keys: Iterable[Key]) -> None:
+        for key in keys:
             if self.value:
-                values[link] = self.value
+                values[key] = self.value
             else:
-                values.pop(link, None)
+                values.pop(key, None)
 
     def __str__(self) -> str:
         words = [str(self.kind), *map(str, self.nodes)]
-        if self.kind in (Kind.LOSS, Kind.UNIFORM_LOSS):
-            words.append(f"{self.value:.0%}")
-        elif self.kind is Kind.LATENCY:
-            words.append(f"{self.value} s")
+        if self.kind in VALUE_FORMATS:
+            words.append(VALUE_FORMATS[self.kind].format(self.value) if self.value else "ends")
         elif self.kind is Kind.FLAP:
             words.append(f"{self.flap.down_s} s in {self.flap.period_s} s" if self.flap else "ends")
         directed = set(self.links)
@@ -104,9 +139,11 @@ class Flow(NamedTuple):
     target: int
     interval_s: float = 0.5
     is_echoed: bool = True
+    is_full_size: bool = False
 
     def __str__(self) -> str:
-        return f"{self.source}{'<>' if self.is_echoed else '>'}{self.target}"
+        text = f"{self.source}{'<>' if self.is_echoed else '>'}{self.target}"
+        return f"{text}(full size)" if self.is_full_size else text
 
 
 @dataclass(frozen=True)
@@ -144,7 +181,10 @@ class Step:
 
 @dataclass(frozen=True)
 class Case:
-    """A cluster of ``nodes`` that starts together with the first step."""
+    """A cluster of ``nodes`` that starts together with the first step.
+
+    With ``routes_node_addresses``, a cluster with pods also sends each flow to the target's node.
+    """
 
     seed: int
     nodes: int
@@ -153,6 +193,7 @@ class Case:
     theme: str = ""
     uses_serf: bool = True
     metric: str = "hops"
+    routes_node_addresses: bool = False
 
     def __str__(self) -> str:
         return f"seed {self.seed}: {self.family} of {self.nodes}, {self.theme}, by {self.metric}"

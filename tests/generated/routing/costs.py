@@ -1,11 +1,12 @@
-"""The oracle for the metric ``latency``: networkx's fastest paths over the true delays.
+"""The oracles for costs: networkx's best paths over the true delays, and over the true losses.
 
-It shares no code with the nodes, and reads none of their measurements.
+They share no code with the nodes, and read none of their measurements.
 """
 
 from __future__ import annotations
 
 import itertools
+import math
 from typing import TYPE_CHECKING
 
 import networkx as nx
@@ -14,7 +15,24 @@ from tests.generated.routing import limits
 from tests.generated.routing.graph import Use, both_ways
 
 if TYPE_CHECKING:
-    from tests.generated.routing.graph import Graph
+    from collections.abc import Iterable
+
+    from tests.generated.routing.graph import Graph, Link
+
+
+def best_delivery(graph: Graph, source: int, target: int) -> float:
+    """Return the share of echoes that return on the most reliable path between connected nodes."""
+
+    def weight(one: int, other: int, _attributes: object) -> float:
+        return -math.log(delivery(graph, both_ways([(one, other)])))
+
+    links = nx.Graph(graph.links(Use.PODS))
+    return math.exp(-nx.dijkstra_path_length(links, source, target, weight=weight))
+
+
+def delivery(graph: Graph, links: Iterable[Link]) -> float:
+    """Return the share of packets that pass all of some links."""
+    return math.prod(1 - graph.loss.get(link, 0.0) for link in links)
 
 
 class FastestPaths:

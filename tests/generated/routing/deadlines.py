@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING
 
 from tests.generated.routing import limits
 from tests.generated.routing.changes import Kind
+from tests.generated.routing.graph import both_ways, undirected
 
 if TYPE_CHECKING:
-    from tests.generated.routing.changes import Step
+    from tests.generated.routing.changes import Flow, Step
     from tests.generated.routing.graph import Graph, Link
 
-NEW_HIDDEN_FAULTS = {Kind.STOP_FORWARDING, Kind.DROP_TUNNEL}
-ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL}
+NEW_HIDDEN_FAULTS = {Kind.STOP_FORWARDING, Kind.DROP_TUNNEL, Kind.MTU}
+ENDED_HIDDEN_FAULTS = {Kind.RESUME_FORWARDING, Kind.RESTORE_TUNNEL, Kind.RESTORE_MTU}
+LOSSES = {Kind.LOSS, Kind.UNIFORM_LOSS, Kind.CORRUPTION}
+VARYING_DELAYS = {Kind.JITTER, Kind.RATE, Kind.TRANSFER, Kind.SLOW_NODE}
 # After these, nodes that route by latency have round trips to measure.
 NEW_ROUND_TRIPS = {Kind.LATENCY, Kind.HEAL, Kind.JOIN, Kind.RESTART}
 # How long a correct network is watched: briefly, or long enough to see it flap.
@@ -48,6 +51,10 @@ class Deadlines:
         self.watch_s = WATCH_S
         # The name under which the summary lists this step's recovery time.
         self.category = ""
+        # True if the step is one death or one cut in a settled network without other faults.
+        self.is_failover = False
+        # How often the path of a flow may change.
+        self.route_changes = 0
 
     def begin(self, step: Step, now: float) -> None:
         """Compute the deadlines of a step that was just applied to the graph."""
@@ -55,7 +62,7 @@ class Deadlines:
         self._step, self.began_at = step, now
         self.earlier_changes_until = self._recovered_at
         # Packets that are under way still have the latency that this step ends.
-        previous_recovery_s = self.recovery_s if Kind.LATENCY in kinds else 0.0
+        previous_recovery_s = self.recovery_s if kinds & {Kind.LATENCY, Kind.TRANSFER} else 0.0
         self.recovery_s = max(limits.recovery_s(graph), previous_recovery_s)
         self._recovered_at = now + self.recovery_s
         if previous is None:
@@ -63,10 +70,12 @@ class Deadlines:
         elif kinds & ENDED_HIDDEN_FAULTS:
             self._recovered_at = max(self._recovered_at, now + limits.HIDDEN_FAULT_S)
         has_new_costs = self.uses_latency and kinds & NEW_ROUND_TRIPS
+        ends_varying_delays = kinds & VARYING_DELAYS and not graph.has_varying_delays
         if (
             has_new_costs
+            or ends_varying_delays
             or graph.loss
-            or kinds & {Kind.LOSS, Kind.UNIFORM_LOSS, *ENDED_HIDDEN_FAULTS}
+            or kinds & (LOSSES | ENDED_HIDDEN_FAULTS)
         ):
             self._measured_at = now + limits.measuring_s(graph.size)
         if self._repairs_relapsed_link(now) or Kind.FLAP in kinds:
@@ -81,6 +90,8 @@ class Deadlines:
             end = now + UNIFORM_LOSS_S
         elif graph.flaps:
             end = now + FLAPPING_S
+        elif graph.has_varying_delays:
+            end = self.stable() + FLAP_WATCH_S
         elif previous is None:
             end = max(self._recovered_at, limits.grace_s(graph.size)) + 1.0
         self.earliest_end = max(end, now + step.at_least_s)
@@ -89,6 +100,39 @@ class Deadlines:
         was_settled = previous is not None and previous.interrupted_after_s is None
         if was_settled and self._is_harmless(step):
             self._recovered_at = now
+        self.is_failover = was_settled and self._is_single_failure(step)
+        earlier_changes = self.route_changes if previous is not None and not was_settled else 0
+        self.route_changes = earlier_changes + self._route_changes_for(step)
+
+    def _is_single_failure(self, step: Step) -> bool:
+        graph = self._graph
+        if len(step.changes) != 1 or self._measured_at > self.began_at or graph.latency_s:
+            return False
+        if graph.hidden_faults or graph.flaps or graph.uniform_loss or graph.has_varying_delays:
+            return False
+        [change] = step.changes
+        if change.kind is Kind.CUT:
+            return len(change.links) == 2 and change.links[0] == change.links[1][::-1]
+        return change.kind is Kind.DEATH and len(change.nodes) == 1
+
+    def _route_changes_for(self, step: Step) -> int:
+        """Nodes learn of simultaneous changes one by one, and each can move a path."""
+        graph = self._graph
+        changed = {undirected(*link) for change in step.changes for link in change.links}
+        if Kind.UNIFORM_LOSS in step.kinds:
+            changed.update(graph.links())
+        further = len(changed) + sum(len(change.nodes) for change in step.changes) - 1
+        allowed = limits.ROUTE_CHANGES + min(max(further, 0), graph.size)
+        varying = [
+            link
+            for link in graph.links()
+            if any(way in graph.rates or way in graph.jitter_s for way in both_ways([link]))
+            or not graph.pauses_s.keys().isdisjoint(link)
+        ]
+        allowed += limits.ROUTE_CHANGES_EACH_VARYING_LINK * len(varying)
+        if any(loss < limits.AVOIDABLE_LOSS for loss in graph.loss.values()):
+            allowed += int((self.earliest_end - self.began_at) / limits.LIGHT_LOSS_CHANGE_S)
+        return allowed
 
     def _repairs_relapsed_link(self, now: float) -> bool:
         """Follow the links, and return whether one works again that has failed repeatedly."""
@@ -139,6 +183,14 @@ class Deadlines:
         if is_only_hidden:
             start = self.began_at + 2 * self._graph.longest_round_trip_s()
         return max(self._recovered_at, start + hidden_faults * limits.HIDDEN_FAULT_S)
+
+    def failover(self, flow: Flow) -> float:
+        """Return the earlier time at which a busy flow must deliver after a single failure."""
+        assert self._step is not None
+        is_busy = flow.interval_s <= limits.BUSY_INTERVAL_S and flow.is_echoed
+        if self.is_failover and is_busy and flow not in self._step.flows:
+            return self.began_at + limits.FAILOVER_S
+        return math.inf
 
     def best_path(self, hidden_faults: int) -> float:
         """Return when such a flow must use a shortest clean path in both directions."""

@@ -11,6 +11,8 @@ from typing import NamedTuple
 Link = tuple[int, int]
 # From this loss on, a link does not count as a connection: most round trips fail.
 SEVERE_LOSS = 0.5
+# The MTU of the nodes' network, and so the size of a tunnel's largest packets.
+FULL_SIZE = 1500
 
 
 def both_ways(links: list[Link] | tuple[Link, ...]) -> tuple[Link, ...]:
@@ -43,6 +45,8 @@ class Use(enum.Enum):
 
     GOSSIP = enum.auto()
     PODS = enum.auto()
+    FULL_SIZE_PACKETS = enum.auto()
+    # Packets of any size, none of which may be lost.
     PODS_WITHOUT_LOSS = enum.auto()
 
 
@@ -59,6 +63,18 @@ class Graph:
     latency_s: dict[Link, float] = field(default_factory=dict)
     tunnel_drops: set[Link] = field(default_factory=set)
     not_forwarding: set[int] = field(default_factory=set)
+    # The links that silently drop IP packets above a size.
+    mtu: dict[Link, float] = field(default_factory=dict)
+    # The links whose ``loss`` is caused by wrong checksums.
+    corrupting: set[Link] = field(default_factory=set)
+    # The largest random addition to a packet's latency.
+    jitter_s: dict[Link, float] = field(default_factory=dict)
+    # Bandwidths in bits per second; packets wait in a queue for them.
+    rates: dict[Link, float] = field(default_factory=dict)
+    # The bulk transfers from one node's pod to another's, with their windows in packets.
+    transfers: dict[Link, float] = field(default_factory=dict)
+    # For each slow node, how long it pauses at a time.
+    pauses_s: dict[int, float] = field(default_factory=dict)
 
     @property
     def running(self) -> list[int]:
@@ -68,7 +84,13 @@ class Graph:
     @property
     def hidden_faults(self) -> int:
         """The number of faults that affect pods' packets, but not gossip."""
-        return len(self.not_forwarding) + len({undirected(*link) for link in self.tunnel_drops})
+        links = {undirected(*link) for link in (*self.tunnel_drops, *self.mtu)}
+        return len(self.not_forwarding) + len(links)
+
+    @property
+    def has_varying_delays(self) -> bool:
+        """True if round trips depend on chance or on the load, so that no path is the fastest."""
+        return bool(self.jitter_s or self.rates or self.pauses_s)
 
     def is_cut(self, link: Link, now: float) -> bool:
         """True if a link is cut, or is flapping and down at this time."""
@@ -97,6 +119,8 @@ class Graph:
         excluded = self.cuts | self.flaps.keys()
         if use is not Use.GOSSIP:
             excluded |= self.tunnel_drops
+        if use in (Use.FULL_SIZE_PACKETS, Use.PODS_WITHOUT_LOSS):
+            excluded |= self.mtu.keys()
         too_lossy = 0.0 if use is Use.PODS_WITHOUT_LOSS else SEVERE_LOSS
         excluded.update(link for link, loss in self.loss.items() if loss >= too_lossy)
         return [

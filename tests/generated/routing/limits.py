@@ -14,7 +14,10 @@ MAX_META = 512
 MAX_DATAGRAM = 1400
 # Larger clusters get more time.
 SMALL_CLUSTER = 30
-# To avoid one relay that does not forward, or one link that drops only tunnel packets.
+# A flow with a packet at least this often is busy, and recovers this quickly from one death or cut.
+BUSY_INTERVAL_S = 0.05
+FAILOVER_S = 0.9
+# To avoid one relay that does not forward, or one link that drops only tunnel or large packets.
 HIDDEN_FAULT_S = 10.0
 # Nodes change their routes at different times.  While they may still do so, a path may be
 # inconsistent for this long.
@@ -27,6 +30,18 @@ MIN_FLAP_DELIVERY = 0.95
 # A link that fails again this soon after its repair may be taken for flapping: 12 s after the nodes
 # have noticed the repair.
 FLAP_MEMORY_S = 17.0
+# With varying delays: the share of the time in which a flow delivers, and avoids each link with
+# this much loss if it can avoid all loss.
+MIN_GOOD_TIME = 0.95
+AVOIDABLE_LOSS = 0.2
+# The longest wait in a queue that a transfer fills.
+QUEUE_S = 2.0
+# How often the path of a flow may change for one change of the graph.
+ROUTE_CHANGES = 4
+# A flow finds a link's queue only by moving to it, and then leaves again.
+ROUTE_CHANGES_EACH_VARYING_LINK = 2
+# A loss below AVOIDABLE_LOSS can look clean and lossy in turn, and move a path this often.
+LIGHT_LOSS_CHANGE_S = 10.0
 # To return to a link that has stopped flapping.
 FLAP_RETURN_S = 30.0
 # A round trip up to this long never causes a detour.
@@ -44,7 +59,8 @@ IMPAIRED_DETECTION_S = 90.0
 
 def recovery_s(graph: Graph) -> float:
     """Return the time to recover from a change, with two round trips across delayed links."""
-    return (5.0 if graph.size <= SMALL_CLUSTER else 15.0) + 2 * graph.longest_round_trip_s()
+    round_trip_s = graph.longest_round_trip_s() + (QUEUE_S if graph.transfers else 0.0)
+    return (5.0 if graph.size <= SMALL_CLUSTER else 15.0) + 2 * round_trip_s
 
 
 def measuring_s(nodes: int) -> float:

@@ -7,7 +7,7 @@ import heapq
 import itertools
 import random
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.gossip.core.events import MemberChanged, StreamWanted
 from podwire.agents.gossip.core.links.traffic import ReadingPace
@@ -16,18 +16,24 @@ from podwire.agents.gossip.core.membership import PORT, Membership
 from podwire.agents.gossip.core.messages import PLAIN_VERSIONS, SERF_VERSIONS
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.streams import MemberState
+from tests.generated.routing.graph import FULL_SIZE
 from tests.generated.routing.host import FIRST_IP, Host, planned_record
 from tests.generated.routing.observation import number_of
+from tests.generated.routing.wires import Wires
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.streams import MemberRecord
-    from tests.generated.routing.graph import Graph
+    from tests.generated.routing.graph import Graph, Link
 
 LATENCY_S = 0.0005
 TTL = 64
+# In bytes: the IP and UDP headers, the outer IP header, and a small packet with all of its headers.
+UDP_OVERHEAD = 28
+TUNNEL_OVERHEAD = 20
+SMALL_SIZE = 100
 # The daemon reads the tunnel's counters often while it sends pod packets, and shortly afterwards.
 BUSY_S = 2.0
 IDLE_CHECK_S = 1.0
@@ -48,6 +54,15 @@ class Totals:
     stream_bytes: int = 0
     largest_datagram: int = 0
     largest_meta: int = 0
+
+
+class _Packet(NamedTuple):
+    """A packet in the tunnels; the kernel counts those of pods."""
+
+    target: int
+    arrive: Callable[[], None] | None
+    size: int
+    is_counted: bool
 
 
 class Network:
@@ -74,6 +89,7 @@ class Network:
         self._member_class = member_class or (SerfMember if uses_serf else Membership)
         self._versions = SERF_VERSIONS if uses_serf else PLAIN_VERSIONS
         self._options = options
+        self._wires = Wires(graph, self.rng)
         self._queue: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
         self._order = itertools.count()
         self._immediate_timers = 0
@@ -194,29 +210,27 @@ class Network:
 
     # -- packets -----------------------------------------------------------------------------------
 
-    def _passes(self, link: tuple[int, int]) -> bool:
-        """Decide whether one packet crosses a link."""
-        graph = self.graph
-        if graph.is_cut(link, self.now):
-            return False
-        loss = graph.loss.get(link, graph.uniform_loss)
-        return not loss or self.rng.random() >= loss
-
-    def _delay_s(self, link: tuple[int, int]) -> float:
-        return LATENCY_S + self.graph.latency_s.get(link, 0.0)
+    def _delay_s(self, link: Link, size: int) -> float:
+        return LATENCY_S + self._wires.delay_s(link, size, self.now)
 
     def _send(self, host: Host, datagram: Any) -> None:
         totals, data = self.totals, datagram.data
         totals.datagrams += 1
         totals.datagram_bytes += len(data)
         totals.largest_datagram = max(totals.largest_datagram, len(data))
-        source, target = host.number, datagram.ip - FIRST_IP
+        link = source, target = host.number, datagram.ip - FIRST_IP
+        size = len(data) + UDP_OVERHEAD
         # Version 0.3.0, the baseline, has no tunnel probes.
         if via := getattr(datagram, "via", 0):
             arrive = functools.partial(self.later, LATENCY_S, self._receive, source, target, data)
-            self._tunnel(host, via - FIRST_IP, target, arrive, is_counted=False)
-        elif self._passes((source, target)):
-            self.later(self._delay_s((source, target)), self._receive, source, target, data)
+            # Releases before 0.7.0 pad no pings.
+            size = (
+                FULL_SIZE if getattr(datagram, "is_full_sized", False) else size + TUNNEL_OVERHEAD
+            )
+            packet = _Packet(target, arrive, size, is_counted=False)
+            self._tunnel(host, via - FIRST_IP, packet, TTL)
+        elif self._wires.passes(link, size, self.now):
+            self.later(self._delay_s(link, size), self._receive, source, target, data)
 
     def _receive(self, source: int, target: int, data: bytes) -> None:
         host = self.hosts[target]
@@ -224,61 +238,46 @@ class Network:
             host.member.receive_datagram(data, FIRST_IP + source, PORT, now=self.now)
             self._drain(host)
 
-    def send_pod_packet(self, source: int, target: int, arrive: Callable[[], None] | None) -> None:
+    def send_pod_packet(
+        self, source: int, target: int, arrive: Callable[[], None] | None, size: int = SMALL_SIZE
+    ) -> None:
         """Send a packet by the nodes' routes; ``arrive`` is called if it reaches the target."""
         host = self.hosts[source]
         if host.is_running:
-            self._route(host, target, arrive, True, TTL)
+            self._route(host, _Packet(target, arrive, size, is_counted=True), TTL)
 
-    def _route(
-        self, host: Host, target: int, arrive: Callable[[], None] | None, is_counted: bool, ttl: int
-    ) -> None:
+    def _route(self, host: Host, packet: _Packet, ttl: int) -> None:
         if host.is_stale:
             host.refresh_routes()
-        hop = host.routes.get(target)
+        hop = host.routes.get(packet.target)
         if hop is not None and ttl:
-            self._tunnel(host, hop, target, arrive, is_counted, ttl)
+            self._tunnel(host, hop, packet, ttl)
 
-    def _tunnel(
-        self,
-        host: Host,
-        hop: int,
-        target: int,
-        arrive: Callable[[], None] | None,
-        is_counted: bool,
-        ttl: int = TTL,
-    ) -> None:
+    def _tunnel(self, host: Host, hop: int, packet: _Packet, ttl: int) -> None:
         """Send a packet to a neighbor.  To save events, a link without added latency has none."""
-        if is_counted:
+        if packet.is_counted:
             host.sent[hop] += 1
             host.last_sent_at = self.now
         link = (host.number, hop)
-        if link in self.graph.tunnel_drops or not self._passes(link):
+        if link in self.graph.tunnel_drops or not self._wires.passes(link, packet.size, self.now):
             return
-        if delay_s := self.graph.latency_s.get(link):
-            self.later(delay_s, self._leave_tunnel, link, target, arrive, is_counted, ttl)
+        if delay_s := self._wires.delay_s(link, packet.size, self.now):
+            self.later(delay_s, self._leave_tunnel, link, packet, ttl)
         else:
-            self._leave_tunnel(link, target, arrive, is_counted, ttl)
+            self._leave_tunnel(link, packet, ttl)
 
-    def _leave_tunnel(
-        self,
-        link: tuple[int, int],
-        target: int,
-        arrive: Callable[[], None] | None,
-        is_counted: bool,
-        ttl: int,
-    ) -> None:
+    def _leave_tunnel(self, link: Link, packet: _Packet, ttl: int) -> None:
         previous, number = link
         host = self.hosts[number]
         if not host.is_running:
             return
-        if is_counted:
+        if packet.is_counted:
             host.received[previous] += 1
-        if number == target:
-            if arrive is not None:
-                arrive()
+        if number == packet.target:
+            if packet.arrive is not None:
+                packet.arrive()
         elif number not in self.graph.not_forwarding:
-            self._route(host, target, arrive, is_counted, ttl - 1)
+            self._route(host, packet, ttl - 1)
 
     # -- streams -----------------------------------------------------------------------------------
 
@@ -313,11 +312,14 @@ class Network:
     def _transmit(
         self, host: Host, target: int, arrive: Callable[[], None], timeout_s: float, deadline: float
     ) -> None:
-        """Send a segment, and retransmit it with exponential backoff until the deadline."""
+        """Send a segment, and retransmit it with exponential backoff until the deadline.
+
+        It counts as small, whatever it carries.
+        """
         if not host.is_running or self.now > deadline:
             return
         link = (host.number, target)
-        if self.hosts[target].is_running and self._passes(link):
-            self.later(self._delay_s(link), arrive)
+        if self.hosts[target].is_running and self._wires.passes(link, SMALL_SIZE, self.now):
+            self.later(self._delay_s(link, SMALL_SIZE), arrive)
         else:
             self.later(timeout_s, self._transmit, host, target, arrive, 2 * timeout_s, deadline)

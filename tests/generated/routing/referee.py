@@ -29,7 +29,7 @@ class Referee:
         self._result = result
         self.deadlines = Deadlines(network.graph, uses_latency=result.case.metric == "latency")
         self.members = MemberChecks(network, self.deadlines, result)
-        self._flows: list[Flow] = []
+        self._flows: dict[Flow, list[int]] = {}
         self._link_updates_before = 0
         self._stops_at = math.inf
 
@@ -38,7 +38,9 @@ class Referee:
         network = self._network
         self.log(f"step {self._result.step}: {step}")
         self._step = step
-        self._flows += step.flows
+        if self._flows:
+            self._flows |= self.routes.last_paths()
+        self._flows |= {flow: [] for flow in step.flows}
         self._link_updates_before = network.link_updates
         self.deadlines.begin(step, network.now)
         self.members.begin(step)

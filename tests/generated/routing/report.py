@@ -8,10 +8,13 @@ import textwrap
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING
 
+from tests.generated.routing.results import LOST_DELIVERY, OUTAGE, ROUTE_CHANGES
+
 if TYPE_CHECKING:
     from tests.generated.routing.results import Result
 
 ALWAYS_COUNTED = ("false failures", "flaps (returns to a lossy link)")
+WORST_CASES = 3
 
 
 def details(result: Result, *, with_log: bool) -> list[str]:
@@ -32,7 +35,7 @@ def describe(result: Result, options: str = "") -> str:
 
 
 def summary(results: list[Result]) -> list[str]:
-    """Return the distributions of all measurements, and the failures by criterion."""
+    """Return the distributions of all measurements, the worst cases, and the failures."""
     samples: dict[str, list[float]] = defaultdict(list)
     counts = Counter(dict.fromkeys(ALWAYS_COUNTED, 0))
     failed_seeds: dict[str, list[int]] = defaultdict(list)
@@ -49,7 +52,19 @@ def summary(results: list[Result]) -> list[str]:
         median = statistics.median(values)
         lines.append(f"{name:60}{len(values):7}{median:9.2f}{p99:9.2f}{values[-1]:9.2f}")
     lines += [f"{name:60}{count:7}" for name, count in sorted(counts.items())]
+    for name in (OUTAGE, LOST_DELIVERY, ROUTE_CHANGES):
+        lines += _worst_cases(results, name)
     for criterion, seeds in sorted(failed_seeds.items()):
         listed = ",".join(map(str, sorted(seeds)[:20]))
         lines.append(f"{criterion}: {len(seeds)} cases, such as {listed}")
     return lines
+
+
+def _worst_cases(results: list[Result], name: str) -> list[str]:
+    """Return the cases with the highest values of a measurement, whether or not they passed."""
+    values = [
+        (max(each.samples[name]), str(each.case)) for each in results if each.samples.get(name)
+    ]
+    worst = sorted(values, reverse=True)[:WORST_CASES]
+    lines = [f"{value:9.2f}  {case}" for value, case in worst if value]
+    return [f"{name}:", *lines] if lines else []

@@ -15,6 +15,12 @@ if TYPE_CHECKING:
     from tests.generated.routing.changes import Case
 
 
+# The measurements whose worst cases the summary names.
+OUTAGE = "longest outage of a flow, s"
+LOST_DELIVERY = "varying delays: the worst flow's avoidable loss, %"
+ROUTE_CHANGES = "most route changes of a flow in a step"
+
+
 class Failure(NamedTuple):
     """The first violation of a criterion."""
 

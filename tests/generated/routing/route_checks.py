@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import itertools
+import math
 import random
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from tests.generated.routing import limits
-from tests.generated.routing.costs import FastestPaths
+from tests.generated.routing.costs import FastestPaths, best_delivery, delivery
 from tests.generated.routing.graph import Paths, Use, undirected
+from tests.generated.routing.results import LOST_DELIVERY, OUTAGE, ROUTE_CHANGES
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from tests.generated.routing.changes import Flow
     from tests.generated.routing.deadlines import Deadlines
     from tests.generated.routing.graph import Link
@@ -50,30 +54,48 @@ class _Watched:
     # The links of a request and its echo, and the checks at which all of them were up.
     links: list[Link] = field(default_factory=list)
     uptime: int = 0
+    # With varying delays: the sum of the expected delivery at each check.
+    delivered: float = 0.0
+    longest_outage_s: float = 0.0
+    # The successive paths on which it was delivered.
+    routes: list[list[int]] = field(default_factory=list)
 
 
 def _text(path: list[int]) -> str:
     return ">".join(map(str, path))
 
 
+def _routes_text(watched: _Watched) -> str:
+    return ", ".join(map(_text, watched.routes))
+
+
 class RouteChecks:
     """Checks the flows during one step; call ``check`` periodically."""
 
     def __init__(
-        self, network: Observed, flows: list[Flow], deadlines: Deadlines, result: Result
+        self,
+        network: Observed,
+        flows: Mapping[Flow, list[int]],
+        deadlines: Deadlines,
+        result: Result,
     ) -> None:
+        """``flows`` has the path on which each flow was last delivered, or an empty one."""
         self._network = network
         self._graph = network.graph
         self._deadlines = deadlines
         self._result = result
-        usable, clean = Paths(self._graph, Use.PODS), Paths(self._graph, Use.PODS_WITHOUT_LOSS)
+        small, large = Paths(self._graph, Use.PODS), Paths(self._graph, Use.FULL_SIZE_PACKETS)
+        clean = Paths(self._graph, Use.PODS_WITHOUT_LOSS)
         self._fastest = FastestPaths(self._graph) if deadlines.uses_latency else None
         self._watched = []
-        for flow in flows:
+        for flow, path in flows.items():
+            usable = large if flow.is_full_size else small
             hops = usable.distances(flow.source).get(flow.target)
             if hops is not None:
                 clean_hops = clean.distances(flow.source).get(flow.target)
-                self._watched.append(_Watched(flow, clean_hops or hops, clean_hops is not None))
+                watched = _Watched(flow, clean_hops or hops, clean_hops is not None)
+                watched.routes = [path] if path else []
+                self._watched.append(watched)
         self._defective: list[_Watched] = []
         self._route_changes = -1
         self._stable_at = deadlines.stable()
@@ -89,7 +111,14 @@ class RouteChecks:
     @property
     def is_correct(self) -> bool:
         """True if no flow has a defect that matters now."""
-        return not self._defective or bool(self._graph.uniform_loss or self._graph.flaps)
+        graph = self._graph
+        return not self._defective or bool(
+            graph.uniform_loss or graph.flaps or graph.has_varying_delays
+        )
+
+    def last_paths(self) -> dict[Flow, list[int]]:
+        """Return the path on which each flow was last delivered, if it has been."""
+        return {each.flow: each.routes[-1] for each in self._watched if each.routes}
 
     def check(self) -> None:
         """Judge the routes as they are now."""
@@ -110,6 +139,10 @@ class RouteChecks:
             if now >= self._deadlines.began_at + limits.FLAP_LEARNING_S:
                 self._add_uptimes()
             return
+        if self._graph.has_varying_delays:
+            if now >= self._stable_at:
+                self._add_deliveries()
+            return
         is_undelivered = any(each.undelivered_since is not None for each in self._defective)
         if is_undelivered or self._was_undelivered:
             self.delivered_since = now
@@ -124,14 +157,18 @@ class RouteChecks:
         result, deadlines = self._result, self._deadlines
         if not self._watched:
             return
+        self._record_worst_flows()
         if self._graph.uniform_loss:
-            delivery = sum(self._deliveries) / len(self._deliveries)
-            result.samples["uniform loss: delivery lost to detours, %"].append(100 - 100 * delivery)
-            if delivery < limits.MIN_UNIFORM_DELIVERY:
-                result.fail("uniform-loss", f"{delivery:.1%} of the shortest paths' delivery")
+            share = sum(self._deliveries) / len(self._deliveries)
+            result.samples["uniform loss: delivery lost to detours, %"].append(100 - 100 * share)
+            if share < limits.MIN_UNIFORM_DELIVERY:
+                result.fail("uniform-loss", f"{share:.1%} of the shortest paths' delivery")
             return
         if self._graph.flaps:
             self._judge_uptimes()
+            return
+        if self._graph.has_varying_delays:
+            self._judge_deliveries()
             return
         if deadlines.category:
             delivered_s = self.delivered_since - deadlines.began_at
@@ -141,6 +178,43 @@ class RouteChecks:
         stretches = [(len(each.path) - 1) / each.hops for each in self._watched if each.travelled]
         if stretches and self._fastest is None:
             result.samples["stretch of a step's worst path"].append(max(stretches))
+
+    def _record_worst_flows(self) -> None:
+        samples, deadlines = self._result.samples, self._deadlines
+        for watched in self._watched:
+            self._end_outage(watched, self._network.now)
+            if deadlines.failover(watched.flow) < math.inf and watched.longest_outage_s:
+                samples["failover of a busy flow, s"].append(watched.longest_outage_s)
+        if deadlines.category:
+            samples[OUTAGE].append(max(each.longest_outage_s for each in self._watched))
+            samples[ROUTE_CHANGES].append(max(len(each.routes[1:]) for each in self._watched))
+
+    def _add_deliveries(self) -> None:
+        """Count what each flow delivers now, and whether its path is as good as is promised."""
+        loss = self._graph.loss
+        self._uptime_checks += 1
+        for watched in self._watched:
+            if watched.travelled:
+                watched.delivered += delivery(self._graph, watched.links)
+                is_lossy = any(loss.get(link, 0) >= limits.AVOIDABLE_LOSS for link in watched.links)
+                watched.uptime += not (is_lossy and watched.has_clean_path)
+
+    def _judge_deliveries(self) -> None:
+        def share_of_best(watched: _Watched) -> float:
+            best = best_delivery(self._graph, watched.flow.source, watched.flow.target)
+            return min(1.0, watched.delivered / self._uptime_checks / best)
+
+        if not self._uptime_checks:
+            # Another failure has ended the step early.
+            return
+        worst = min(self._watched, key=share_of_best)
+        share = share_of_best(worst)
+        self._result.samples[LOST_DELIVERY].append(100 - 100 * share)
+        self._log(worst, f"{share:.1%} of the best delivery, on {_routes_text(worst)}")
+        worst = min(self._watched, key=lambda each: each.uptime)
+        if (good_time := worst.uptime / self._uptime_checks) < limits.MIN_GOOD_TIME:
+            text = f"has a good path {good_time:.1%} of the time, on {_routes_text(worst)}"
+            self._fail("varying-delays", worst, text)
 
     def _add_uptimes(self) -> None:
         """Count the flows that deliver about now; exact times could be in step with a flap."""
@@ -154,12 +228,10 @@ class RouteChecks:
 
     def _judge_uptimes(self) -> None:
         worst = min(self._watched, key=lambda each: each.uptime)
-        delivery = worst.uptime / self._uptime_checks
-        self._result.samples["flapping links: the worst flow's loss, %"].append(
-            100 - 100 * delivery
-        )
-        if delivery < limits.MIN_FLAP_DELIVERY:
-            self._fail("flapping-link", worst, f"delivers {delivery:.1%} of the time")
+        share = worst.uptime / self._uptime_checks
+        self._result.samples["flapping links: the worst flow's loss, %"].append(100 - 100 * share)
+        if share < limits.MIN_FLAP_DELIVERY:
+            self._fail("flapping-link", worst, f"delivers {share:.1%} of the time")
 
     def _relative_delivery(self) -> float:
         """Return the expected delivery under uniform loss, relative to the shortest paths."""
@@ -192,6 +264,9 @@ class RouteChecks:
             if (node, hop) in graph.tunnel_drops:
                 watched.hidden_faults.add(undirected(node, hop))
                 return path, Defect("undelivered", f"{_text(path)}: the last tunnel drops")
+            if (node, hop) in graph.mtu and watched.flow.is_full_size:
+                watched.hidden_faults.add(undirected(node, hop))
+                return path, Defect("black-hole", f"{_text(path)}: the last link's MTU is too low")
             node = hop
         return path, None
 
@@ -202,7 +277,8 @@ class RouteChecks:
         if defect is None and flow.is_echoed:
             back, defect = self._follow(flow.target, flow.source, watched)
         if defect is None:
-            watched.undelivered_since = None
+            self._end_outage(watched, now)
+            self._count_route(watched, path)
             watched.travelled = len(path) - 1 + max(0, len(back) - 1)
             watched.links = [*itertools.pairwise(path), *itertools.pairwise(back)]
             defect = self._judge_path(watched, path, back, now)
@@ -212,17 +288,32 @@ class RouteChecks:
                 watched.undelivered_since = now
         if path != watched.path and watched.path and now > self._stable_at:
             self._result.counts["path changes after the deadline"] += 1
-            if self._fastest is not None and not (self._graph.loss or self._graph.flaps):
+            graph = self._graph
+            if self._fastest and not (graph.loss or graph.flaps or graph.has_varying_delays):
                 self._fail("unsteady", watched, f"{_text(watched.path)} becomes {_text(path)}")
         if watched.defect is None:
             watched.defect_since = now
         watched.path, watched.defect = path, defect
+
+    def _end_outage(self, watched: _Watched, now: float) -> None:
+        if watched.undelivered_since is not None:
+            outage_s = now - watched.undelivered_since
+            watched.longest_outage_s = max(watched.longest_outage_s, outage_s)
+            watched.undelivered_since = None
+
+    def _count_route(self, watched: _Watched, path: list[int]) -> None:
+        if [path] != watched.routes[-1:]:
+            watched.routes.append(path)
+            if (changes := len(watched.routes) - 1) > self._deadlines.route_changes:
+                self._fail("route-changes", watched, f"{changes} changes: {_routes_text(watched)}")
 
     def _judge_path(
         self, watched: _Watched, path: list[int], back: list[int], now: float
     ) -> Defect | None:
         """Judge a path that delivers."""
         graph = self._graph
+        if graph.has_varying_delays:
+            return None
         if graph.loss and watched.has_clean_path:
             # A one-way flow loses nothing on a link that is lossy in the other direction.
             lossy = next((link for link in watched.links if link in graph.loss), None)
@@ -270,9 +361,14 @@ class RouteChecks:
             due, since = path_due, watched.defect_since
         else:
             due, since = delivery_due, watched.undelivered_since
+            if round(now - self._deadlines.failover(watched.flow), 2) >= 0:
+                self._fail("slow-failover", watched, watched.defect.text)
         is_transient = due < since < self._stable_at and now - since <= limits.TRANSIENT_S
         if now >= due and not is_transient:
             self._fail(watched.defect.criterion, watched, watched.defect.text)
+
+    def _log(self, watched: _Watched, text: str) -> None:
+        self._result.log.append(f"{self._network.now:8.2f}    flow {watched.flow}: {text}")
 
     def _fail(self, criterion: str, watched: _Watched, text: str) -> None:
         elapsed_s = self._network.now - self._deadlines.began_at

@@ -8,12 +8,13 @@ from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.tags import parse_tags
 from tests.generated.routing import baseline, limits
+from tests.generated.routing.aiming import aimed
 from tests.generated.routing.changes import Kind
 from tests.generated.routing.graph import Graph
 from tests.generated.routing.network import Network
 from tests.generated.routing.referee import Referee
 from tests.generated.routing.results import Result
-from tests.generated.routing.traffic import start_flow
+from tests.generated.routing.traffic import start_flow, start_transfer
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.streams import MemberRecord
@@ -49,8 +50,8 @@ class _Run:
     def run(self) -> None:
         network, result = self._network, self._result
         network.start_all()
-        for index, step in enumerate(result.case.steps):
-            result.step = index
+        for index, drawn in enumerate(result.case.steps):
+            result.step, step = index, aimed(drawn, network)
             self._apply(step)
             self._referee.begin(step)
             while not self._referee.check():
@@ -65,8 +66,11 @@ class _Run:
 
     def _apply(self, step: Step) -> None:
         network = self._network
+        transfers = set(network.graph.transfers)
         for change in step.changes:
             change.apply(network.graph)
+        for pair in sorted(network.graph.transfers.keys() - transfers):
+            start_transfer(network, *pair)
         for node in step.nodes(Kind.DEATH):
             network.kill(node)
         for node in step.nodes(Kind.RESTART):

@@ -44,8 +44,8 @@ class _JitteryNetwork(Network):
 
     jitter = 0.0
 
-    def _delay_s(self, link: tuple[int, int]) -> float:
-        return super()._delay_s(link) * (1 + self.jitter * self.rng.random())
+    def _delay_s(self, link: tuple[int, int], size: int) -> float:
+        return super()._delay_s(link, size) * (1 + self.jitter * self.rng.random())
 
 
 def read_graph(path: Path) -> Graph:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import random
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -14,10 +15,11 @@ from podwire.agents.gossip.core.outbox import Datagram
 from podwire.agents.gossip.core.settings import GossipSettings
 from tests.generated.routing.cases import THEMES, case_of
 from tests.generated.routing.changes import Case, Change, Flow, Kind, Step
-from tests.generated.routing.families import FAMILIES
+from tests.generated.routing.families import FAMILIES, cuts_of
 from tests.generated.routing.graph import Flap, both_ways
 from tests.generated.routing.host import FIRST_IP
-from tests.generated.routing.report import describe
+from tests.generated.routing.report import describe, summary
+from tests.generated.routing.results import LOST_DELIVERY
 from tests.generated.routing.runner import run_case
 
 if TYPE_CHECKING:
@@ -83,6 +85,75 @@ def violated(*changes: Change, theme: str = "", metric: str = "hops", **options:
 )
 def test_the_judge_fails_plain_memberlist(change: Change, criterion: str) -> None:
     assert criterion in violated(change, settings=GossipSettings(extensions=False))
+
+
+def steps_of(flow: Flow, *changes: Change | tuple[Change, ...]) -> tuple[Step, ...]:
+    together = [(each,) if isinstance(each, Change) else each for each in changes]
+    return (Step(flows=(flow,)), *map(Step, together))
+
+
+RING = Change(Kind.CUT, links=cuts_of("ring", list(range(6)), random.Random(0)))
+BUSY = Flow(0, 2, interval_s=0.05)
+TRIANGLE = both_ways([(0, 1), (0, 2), (1, 2)])
+TRANSFER = (
+    Change(Kind.RATE, links=TRIANGLE, value=256_000),
+    Change(Kind.TRANSFER, links=((0, 2),), value=10),
+)
+FAULTS_OF_0_6_0 = {
+    "dead relay": (
+        Case(0, 6, steps_of(BUSY, RING, Change(Kind.DEATH_ON_PATH, (0, 2)))),
+        "slow-failover",
+    ),
+    "cut on a ring": (
+        Case(0, 6, steps_of(BUSY, RING, Change(Kind.CUT_ON_PATH, (0, 2), value=0.5))),
+        "slow-failover",
+    ),
+    "black hole": (
+        Case(
+            0,
+            3,
+            steps_of(Flow(0, 1, is_full_size=True), Change(Kind.MTU, links=((1, 0),), value=1400)),
+        ),
+        "black-hole",
+    ),
+    "own queue": (
+        Case(
+            0,
+            3,
+            steps_of(Flow(0, 2), Change(Kind.LATENCY, links=TRIANGLE, value=0.01), TRANSFER),
+            metric="latency",
+        ),
+        "route-changes",
+    ),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", FAULTS_OF_0_6_0)
+def test_the_judge_finds_a_fault_only_in_the_behavior_before_0_7_0(fault: str) -> None:
+    case, criterion = FAULTS_OF_0_6_0[fault]
+    result = run_case(case)
+    assert not result.failures, describe(result)
+    settings = GossipSettings(metric=case.metric, complete_detours=False)
+    assert criterion in run_case(case, settings=settings).criteria
+
+
+def test_the_summary_names_the_case_whose_route_loses_the_most() -> None:
+    jitter = Change(Kind.JITTER, links=((0, 1),), value=0.02)
+    results = [
+        run_case(
+            Case(seed, 3, steps_of(Flow(0, 1), (jitter, LOSS._replace(value=loss)))),
+            member_class=with_fixed_routes({}),
+        )
+        for seed, loss in enumerate((0.1, 0.2))
+    ]
+    assert [result.criteria for result in results] == [set(), {"varying-delays"}]
+    lines = summary(results)
+    first = lines.index(f"{LOST_DELIVERY}:") + 1
+    assert [line.split(":")[0].split() for line in lines[first : first + 2]] == [
+        ["36.00", "seed", "1"],
+        ["19.00", "seed", "0"],
+    ]
 
 
 def test_the_judge_finds_the_false_failures_of_plain_memberlist_in_a_line() -> None:

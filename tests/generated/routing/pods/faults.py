@@ -42,11 +42,17 @@ class Faults:
         self._now = now
         self._cluster = cluster
         self._addresses = addresses
+        # Many links carry no packets of pods.
+        self._impair = partial(cluster.impair, one_way=True, warn_if_missed=False)
         self._active: dict[tuple[object, ...], AbstractAsyncContextManager[None]] = {}
 
     async def apply(self, graph: Graph) -> None:
         """Heal the faults that the graph no longer has, and inject its new ones."""
-        wanted = dict(itertools.chain(self._node_faults(graph), self._link_faults(graph)))
+        wanted = dict(
+            itertools.chain(
+                self._node_faults(graph), self._link_faults(graph), self._impairments(graph)
+            )
+        )
         for key in [key for key in self._active if key not in wanted]:
             await self._active.pop(key).__aexit__(None, None, None)
         for key, create in wanted.items():
@@ -70,6 +76,8 @@ class Faults:
                 yield ("tunnel", source, node), partial(self._dropping, node, rule)
         for node in sorted(graph.dead):
             yield ("death", node), partial(self._cluster.poweroff, name_of(node))
+        for node, pause_s in graph.pauses_s.items():
+            yield ("slow", node, pause_s), partial(self._cluster.slow, name_of(node), delay=pause_s)
 
     @contextlib.asynccontextmanager
     async def _dropping(self, node: int, rule: str) -> AsyncIterator[None]:
@@ -96,13 +104,29 @@ class Faults:
         has_ended.set()
         await task
 
+    def _impairments(self, graph: Graph) -> Iterator[Fault]:
+        """Yield the rarer effects, with one fault for each link, so that each has its own queue."""
+        effects = [
+            *((link, {"mtu": int(mtu)}) for link, mtu in graph.mtu.items()),
+            *((link, {"rate": int(rate)}) for link, rate in graph.rates.items()),
+            *((link, {"delay": s / 2, "jitter": s / 2}) for link, s in graph.jitter_s.items()),
+            *(
+                (link, {"corrupt": 100 * graph.loss[link]})
+                for link in sorted(graph.corrupting & graph.loss.keys())
+            ),
+        ]
+        for link, effect in effects:
+            fault = partial(self._impair, *map(name_of, link), **effect)
+            yield (link, *effect.items()), fault
+
     def _link_faults(self, graph: Graph) -> Iterator[Fault]:
         """Yield one fault for each sender and effect, with all its receivers."""
         for link, flap in graph.flaps.items():
             yield (link, flap), partial(self._flapping, link, flap)
         receivers: dict[tuple[int, float, float], list[str]] = defaultdict(list)
         for link in itertools.permutations(range(graph.size), 2):
-            loss = 1.0 if link in graph.cuts else graph.loss.get(link, graph.uniform_loss)
+            loss = 0.0 if link in graph.corrupting else graph.loss.get(link, graph.uniform_loss)
+            loss = 1.0 if link in graph.cuts else loss
             delay_s = graph.latency_s.get(link, 0.0)
             if loss or delay_s:
                 receivers[link[0], loss, delay_s].append(name_of(link[1]))
@@ -111,7 +135,5 @@ class Faults:
             if loss == 1.0:
                 fault = partial(self._cluster.cut, *sides, one_way=True)
             else:
-                fault = partial(
-                    self._cluster.impair, *sides, loss=100 * loss, delay=delay_s, one_way=True
-                )
+                fault = partial(self._impair, *sides, loss=100 * loss, delay=delay_s)
             yield (*sides, loss, delay_s), fault

@@ -9,6 +9,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import podwire
+from podwire.emulator.base.behavior import CURRENT, Behavior
+from tests.generated.routing.aiming import aimed
 from tests.generated.routing.changes import Kind
 from tests.generated.routing.graph import Graph, Paths, Use
 from tests.generated.routing.observation import name_of
@@ -19,7 +21,7 @@ from tests.generated.routing.referee import Referee
 from tests.generated.routing.results import Result
 
 if TYPE_CHECKING:
-    from tests.generated.routing.changes import Case, Step
+    from tests.generated.routing.changes import Case, Flow, Step
 
 # How often the tables are read: two commands on each node.
 CHECK_S = 1.0
@@ -27,15 +29,19 @@ CHECK_S = 1.0
 IN_FLIGHT_S = 0.5
 
 
-def run_case_with_pods(case: Case, **cluster_options: Any) -> Result:
+def run_case_with_pods(case: Case, behavior: Behavior = CURRENT, **cluster_options: Any) -> Result:
     """Run and judge a case up to its first join, which virtual time does not support."""
     steps = tuple(itertools.takewhile(lambda step: Kind.JOIN not in step.kinds, case.steps))
     result = Result(replace(case, steps=steps))
-    file = {"network": {"type": "gossip", "metric": case.metric}}
+    network: dict[str, object] = {"type": "gossip", "metric": case.metric}
+    if case.routes_node_addresses:
+        network["rerouteNodeTraffic"] = True
+    file = {"network": network}
     options = {"nodes": case.nodes, "file": file, "control_traffic": "host", "dns": False}
     options |= cluster_options
 
     async def main() -> None:
+        asyncio.get_running_loop().behavior = behavior  # type: ignore[attr-defined]
         async with podwire.Cluster(time="virtual", **options) as cluster:
             addresses = {node: await _address_of(cluster, node) for node in range(case.nodes)}
             await _Run(cluster, addresses, result).run()
@@ -57,7 +63,7 @@ class _Run:
         self._graph = Graph(result.case.nodes)
         self._tables = Tables(cluster, self._graph, addresses)
         self._faults = Faults(cluster, addresses, lambda: self._tables.now)
-        self._echoes = Echoes(cluster)
+        self._echoes = Echoes(cluster, self._graph, to_nodes=result.case.routes_node_addresses)
         self._referee = Referee(self._tables, result)
 
     async def run(self) -> None:
@@ -67,7 +73,7 @@ class _Run:
             await asyncio.gather(*map(self._echoes.start_pod, self._graph.running))
             for index, step in enumerate(self._result.case.steps):
                 self._result.step = index
-                await self._run_step(step)
+                await self._run_step(aimed(step, self._tables))
                 if self._result.failures:
                     break
         self._result.counts["packets between pods"] += self._echoes.sent
@@ -83,7 +89,9 @@ class _Run:
             )
             await asyncio.sleep(remaining_s if 0.01 < remaining_s < CHECK_S else CHECK_S)
             await self._read_tables()
-        if step.interrupted_after_s is None and not (self._graph.uniform_loss or self._graph.flaps):
+        graph = self._graph
+        is_steady = not (graph.uniform_loss or graph.flaps or graph.has_varying_delays)
+        if step.interrupted_after_s is None and is_steady:
             self._check_packets()
         self._echoes.missing.clear()
 
@@ -97,9 +105,12 @@ class _Run:
         booted = self._graph.dead.intersection(restarted)
         for node in step.nodes(Kind.DEATH):
             self._echoes.stop_pod(node)
+        transfers = set(self._graph.transfers)
         for change in step.changes:
             change.apply(self._graph)
         await self._faults.apply(self._graph)
+        for pair in sorted(self._graph.transfers.keys() - transfers):
+            self._echoes.start_transfer(*pair)
         for node in restarted:
             if node in booted:
                 await self._echoes.start_pod(node)
@@ -116,13 +127,18 @@ class _Run:
         clean = Paths(self._graph, Use.PODS_WITHOUT_LOSS)
         arrived_by = self._tables.now - IN_FLIGHT_S - self._graph.longest_round_trip_s()
         lost = [
-            (at, flow, address)
-            for flow, at, address in self._echoes.missing.values()
+            (at, flow, ends)
+            for flow, at, ends in self._echoes.missing.values()
             if deadlines.began_at <= at < arrived_by and flow.target in clean.distances(flow.source)
         ]
         last_s = lost[-1][0] - deadlines.began_at if lost else 0.0
         if deadlines.category:
             result.samples[f"last lost packet after {deadlines.category}, s"].append(last_s)
         if lost and lost[-1][0] > max(deadlines.delivery(0), self._referee.routes.correct_since):
-            _, flow, address = lost[-1]
-            result.fail("lost-packet", f"after {last_s:.1f} s, flow {flow}: a packet to {address}")
+            self._fail_packet("lost-packet", *lost[-1])
+        if late := [each for each in lost if each[0] > deadlines.failover(each[1])]:
+            self._fail_packet("slow-failover", *late[-1])
+
+    def _fail_packet(self, criterion: str, sent_at: float, flow: Flow, ends: str) -> None:
+        elapsed_s = sent_at - self._referee.deadlines.began_at
+        self._result.fail(criterion, f"after {elapsed_s:.1f} s, flow {flow}: a packet {ends}")
