@@ -304,6 +304,17 @@ def test_a_link_that_was_only_slow_is_up_again_with_its_first_ack() -> None:
     assert member(network, 1).link_problems == {}
 
 
+def test_no_node_is_marked_as_failed_when_two_links_of_a_line_become_slow() -> None:
+    network = started(5, (0, 4))
+    cut(network, [(a, b) for a, b in itertools.combinations(range(5), 2) if b > a + 1])
+    run(network, 6)
+    states: set[MemberState] = set()
+    network.on_state = lambda _observer, _node, record: states.add(record.state)
+    network.graph.latency_s.update(dict.fromkeys(both_ways([(1, 2), (2, 3)]), 1.0))
+    run(network, 30)
+    assert states == {MemberState.SUSPECT, MemberState.ALIVE}
+
+
 def test_a_relay_is_not_blamed_for_a_slow_link_behind_it() -> None:
     network = started(3, (1, 2))
     cut(network, [(1, 2)])
