@@ -11,6 +11,7 @@ from docs.tools import (
     cluster_reference,
     field_reference,
     finding_reference,
+    limit_reference,
     sync_stub,
 )
 from podwire.agents import networks
@@ -21,18 +22,24 @@ DOCUMENTATION = ("description", "default")
 
 def generated() -> dict[str, str]:
     """Return what each generated file should contain, by its path in the repository."""
-    page = (ROOT / "docs/cluster-file.md").read_text(encoding="utf-8")
+    cluster_file = _read("docs/cluster-file.md")
+    features = _read("docs/features.md")
     return {
         "docs/cli.md": cli_reference.generate(),
         "docs/python-api.md": api_reference.generate(),
         "docs/extension-api.md": api_reference.generate_extensions(),
-        "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
+        "docs/cluster-file.md": cluster_reference.generate(cluster_file, cluster_schema(networks.NAMES)),
+        "docs/features.md": limit_reference.generate(features, limit_reference.read_limits()),
         "docs/fields.md": field_reference.generate(),
         "docs/findings.md": finding_reference.generate(),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
         "chart/files/cluster.schema.json": _chart_schema(),
         "emulator/testing/sync_methods.pyi": sync_stub.generate(),
     }
+
+
+def _read(name: str) -> str:
+    return (ROOT / name).read_text(encoding="utf-8")
 
 
 def _chart_schema() -> str:

@@ -13,7 +13,7 @@ import typing
 import pytest
 
 import podwire
-from docs.tools import ROOT, cli_reference, cluster_reference
+from docs.tools import ROOT, cli_reference, cluster_reference, limit_reference
 from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
 from podwire.agents import networks
@@ -130,3 +130,21 @@ def test_a_network_without_a_table_is_an_error(files: dict[str, str]) -> None:
     page = files["docs/cluster-file.md"].replace("<!-- fields: weave", "<!-- weave")
     with pytest.raises(ValueError, match="fields: weave"):
         cluster_reference.generate(page, cluster_schema(networks.NAMES))
+
+
+def test_a_limit_that_is_removed_from_the_table_leaves_the_page(files: dict[str, str]) -> None:
+    limits = limit_reference.read_limits()
+    limits["TCP"] = [limit for limit in limits["TCP"] if limit.text != "CUBIC"]
+    page = files["docs/features.md"]
+    assert limit_reference.generate(page, limits) == page.replace(" CUBIC;", "") != page
+
+
+def test_a_row_of_features_without_limits_is_an_error(files: dict[str, str]) -> None:
+    page = files["docs/features.md"].replace("| TCP |", "| QUIC |")
+    with pytest.raises(ValueError, match="QUIC"):
+        limit_reference.generate(page, limit_reference.read_limits())
+
+
+def test_a_limit_needs_a_probe_or_a_reason() -> None:
+    with pytest.raises(ValueError, match="either 'probes' or 'untested'"):
+        limit_reference.Limit("QUIC")
