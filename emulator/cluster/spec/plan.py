@@ -125,7 +125,7 @@ class ClusterPlan:
     nodes: tuple[NodePlan, ...]
     # Its processes are killed when it stops, and its files are discarded.
     is_disposable: bool = False
-    # These three are set in a cluster with ``--listen``; see ``multihost/plans.py``.
+    # These three are set in a cluster with ``--listen``; see ``state/roster_file.py``.
     member: Membership | None = None
     roster: Roster | None = None
     # The nodes and clients of the other machines.
