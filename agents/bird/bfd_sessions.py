@@ -26,7 +26,7 @@ SOURCE_PORTS: Final = range(49152, 65536)
 # Neighbours of one node: as many as a mesh has nodes.  BIRD has no limit.
 MAX_SESSIONS: Final = 4096
 # A packet is missing after this many intervals.
-_OVERDUE_INTERVALS: Final = 1.75
+OVERDUE_INTERVALS: Final = 1.75
 
 
 class BfdSessions:
@@ -176,5 +176,5 @@ class BfdSessions:
         for (neighbor, _), session in self._sessions.items():
             if (expires_at := session.expires_at) is not None:
                 interval_s = session.timeout_s / session.remote_multiplier
-                overdue_at = expires_at - session.timeout_s + _OVERDUE_INTERVALS * interval_s
+                overdue_at = expires_at - session.timeout_s + OVERDUE_INTERVALS * interval_s
                 yield Countdown(self._describe(neighbor), overdue_at, expires_at)

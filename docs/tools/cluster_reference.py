@@ -7,7 +7,6 @@ The page is written by hand, except between ``<!-- fields: NAME -->`` and ``<!--
 from __future__ import annotations
 
 import json
-import re
 from typing import TYPE_CHECKING, Any, Final
 
 from docs.tools import markdown_text as md
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
 
     Schema = dict[str, Any]
 
-_TABLE: Final = re.compile(r"(<!-- fields: (\w+)\b[^\n]*-->\n).*?(<!-- end -->)", re.DOTALL)
 _TYPES: Final = {"object": "mapping", "array": "list"}
 
 
@@ -36,9 +34,7 @@ def generate(page: str, schema: Schema) -> str:
         own = dict(_fields(schema["definitions"][name]))
         order = (*networks.find(name).field_descriptions, *own)
         tables[name] = {path: own[path] for path in order if path != "type"}
-    if missing := tables.keys() - {match[2] for match in _TABLE.finditer(page)}:
-        raise ValueError(f"cluster-file.md needs a table: <!-- fields: {min(missing)} -->")
-    return _TABLE.sub(lambda m: f"{m[1]}\n{_table(tables[m[2]])}\n\n{m[3]}", page)
+    return md.between_markers(page, "fields", {name: _table(tables[name]) for name in tables})
 
 
 def _fields(schema: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:

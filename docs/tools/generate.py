@@ -13,6 +13,7 @@ from docs.tools import (
     finding_reference,
     limit_reference,
     sync_stub,
+    timer_reference,
 )
 from podwire.agents import networks
 from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
@@ -22,13 +23,15 @@ DOCUMENTATION = ("description", "default")
 
 def generated() -> dict[str, str]:
     """Return what each generated file should contain, by its path in the repository."""
-    cluster_file = _read("docs/cluster-file.md")
+    schema = cluster_schema(networks.NAMES)
     features = _read("docs/features.md")
+    timers = timer_reference.tables_by_page()
     return {
+        **{name: timer_reference.generate(_read(name), timers[name]) for name in timers},
         "docs/cli.md": cli_reference.generate(),
         "docs/python-api.md": api_reference.generate(),
         "docs/extension-api.md": api_reference.generate_extensions(),
-        "docs/cluster-file.md": cluster_reference.generate(cluster_file, cluster_schema(networks.NAMES)),
+        "docs/cluster-file.md": cluster_reference.generate(_read("docs/cluster-file.md"), schema),
         "docs/features.md": limit_reference.generate(features, limit_reference.read_limits()),
         "docs/fields.md": field_reference.generate(),
         "docs/findings.md": finding_reference.generate(),

@@ -8,7 +8,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
 WIDTH: Final = 120
 # What help texts write without markup: `code`, 'quoted commands' and --options.
@@ -64,6 +64,17 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(row)} |" for row in rows]
     head = [f"| {' | '.join(header)} |", "|" + "---|" * len(header)]
     return "\n".join(head + lines) if lines else ""
+
+
+def between_markers(page: str, kind: str, blocks: Mapping[str, str]) -> str:
+    """Put each block between ``<!-- KIND: NAME -->`` and ``<!-- end -->`` in a handwritten page.
+
+    Raises ValueError if the page lacks the markers of a block.
+    """
+    marked = re.compile(rf"(<!-- {kind}: (\w+)\b[^\n]*-->\n).*?(<!-- end -->)", re.DOTALL)
+    if missing := blocks.keys() - {match[2] for match in marked.finditer(page)}:
+        raise ValueError(f"the page needs a table: <!-- {kind}: {min(missing)} -->")
+    return marked.sub(lambda match: f"{match[1]}\n{blocks[match[2]]}\n\n{match[3]}", page)
 
 
 def fenced(text: str, language: str) -> str:

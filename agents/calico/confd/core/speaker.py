@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.confd.core.plan import BgpPlan
 
 SCAN_S: Final = 2.0
+# BIRD's graceful restart time, which applies unless a BGPPeer has ``maxRestartTime``.
+RESTART_S: Final = 120
 LOOPBACK: Final = 127
 DESCRIPTION: Final = "Connection to BGP peer"
 # ``protocol direct`` ignores interfaces of pods and of IPVS.
@@ -180,7 +182,7 @@ def _session(
         ipv4=channel if plan.version == 4 else None,
         ipv6=channel if plan.version == 6 else None,
         graceful_restart=GracefulRestart.ON,
-        graceful_restart_time_s=120 if peer.restart_s is None else peer.restart_s,
+        graceful_restart_time_s=RESTART_S if peer.restart_s is None else peer.restart_s,
         disabled=peer.password is not None and peer.password not in passwords,
         # BIRD rejects BFD for a multihop peer without a source address.
         bfd=plan.bfd if peer.use_source else None,
