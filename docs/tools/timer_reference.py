@@ -5,7 +5,7 @@ The pages are written by hand, except between ``<!-- timers: NAME -->`` and ``<!
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from docs.tools import markdown_text as md
 from podwire.agents.bird import bfd_sessions, session_notices
@@ -13,12 +13,31 @@ from podwire.agents.calico.confd.core import speaker
 from podwire.agents.calico.network import Calico
 from podwire.agents.flannel.node import assembly as flannel_assembly
 from podwire.agents.flannel.node import daemon as flanneld
+from podwire.agents.gossip.core import members
+from podwire.agents.gossip.core.links import policy
+from podwire.agents.gossip.core.settings import PROFILES, SUSPICION_RANGE, SYNC_THRESHOLD
 from podwire.agents.weave.core.mesh import sleeve
 from podwire.agents.weave.node import heartbeats
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 HOUR_S: Final = 3600
+# The attribute of GossipSettings for each field of the cluster file that a profile sets.
+PROFILE_FIELDS: Final = {
+    "probeInterval": "probe_interval_s",
+    "probeTimeout": "probe_timeout_s",
+    "indirectProbes": "indirect_probes",
+    "suspicionMultiplier": "suspicion_multiplier",
+    "gossipInterval": "gossip_interval_s",
+    "gossipFanout": "gossip_members",
+    "retransmitMultiplier": "transmit_multiplier",
+    "pushPullInterval": "sync_interval_s",
+    "gossipToDeadTime": "gossip_to_dead_s",
+}
+EXAMPLE_SIZES: Final = (10, 100)
 
 
 def tables_by_page() -> dict[str, dict[str, str]]:
@@ -28,6 +47,7 @@ def tables_by_page() -> dict[str, dict[str, str]]:
     return {
         "docs/flannel.md": {"flannel": _flannel()},
         "docs/calico.md": {"calico": _calico(calico)},
+        "docs/gossip-members.md": {"profiles": _gossip_profiles(), "derived": _gossip_derived()},
         "docs/faults.md": {"detection": _failure_detection()},
         "docs/status.md": {"logged": _logged(calico)},
     }
@@ -86,6 +106,64 @@ def _calico(calico: Calico) -> str:
                 _time(calico.bfd.multiplier * calico.bfd.interval_s),
             ),
         ],
+    )
+
+
+def _gossip_profiles() -> str:
+    def values(attribute: str) -> list[str]:
+        as_text = _time if attribute.endswith("_s") else str
+        return [as_text(getattr(profile, attribute)) for profile in PROFILES.values()]
+
+    names = [md.code(name) + (" (default)" if name == "lan" else "") for name in PROFILES]
+    rows = [(md.code(field), *values(attribute)) for field, attribute in PROFILE_FIELDS.items()]
+    return md.table(("Field", *names), rows)
+
+
+def _gossip_derived() -> str:
+    lan = PROFILES["lan"]
+    times = "\N{MULTIPLICATION SIGN}"
+    rows: list[tuple[str, str, Callable[[int], str]]] = [
+        (
+            "Shortest suspicion",
+            f"`suspicionMultiplier` {times} max(1, log₁₀ N) {times} `probeInterval`",
+            lambda size: _time(lan.suspicion_s(size, expected=0, confirmations=0)),
+        ),
+        (
+            "Longest suspicion",
+            f"{SUSPICION_RANGE} {times} the shortest",
+            lambda size: _time(lan.suspicion_s(size, expected=1, confirmations=0)),
+        ),
+        (
+            "Transmissions of an update",
+            f"`retransmitMultiplier` {times} ⌈log₁₀ (N + 1)⌉",
+            lambda size: str(lan.transmit_limit(size)),
+        ),
+        (
+            "Interval of push/pull",
+            f"`pushPullInterval` {times} (1 + ⌈log₂ (N / {SYNC_THRESHOLD})⌉) "
+            f"above {SYNC_THRESHOLD} members",
+            lambda size: _time(lan.sync_every_s(size)),
+        ),
+        (
+            "Timeout of a link",
+            f"{policy.TIMEOUT_FACTOR:g} {times} `probeTimeout`, "
+            f"at least {_time(policy.MIN_TIMEOUT_S)}",
+            lambda size: _time(policy.LinkPolicy.of(lan).timeout_s),
+        ),
+        (
+            "Interval of pings while a link is tested",
+            f"The timeout / {policy.RETRIES:g}",
+            lambda size: _time(policy.LinkPolicy.of(lan).retry_s),
+        ),
+        (
+            "Start-up grace period, in which no preloaded member is suspected",
+            f"{_time(members.START_S)} + {_time(members.START_EACH_S)} for each other node",
+            lambda size: _time(members.START_S + members.START_EACH_S * (size - 1)),
+        ),
+    ]
+    return md.table(
+        ("Derived value", "Formula", *(f"`lan`, {size} nodes" for size in EXAMPLE_SIZES)),
+        [(name, formula, *map(value, EXAMPLE_SIZES)) for name, formula, value in rows],
     )
 
 
