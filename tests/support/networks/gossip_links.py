@@ -15,7 +15,8 @@ from podwire.agents.gossip.core.links.graph import Graph
 from podwire.agents.gossip.core.links.monitor import LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.policy import LinkPolicy
-from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
+from podwire.agents.gossip.core.links.sizes import SizeMonitor
+from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 from tests.support.networks.gossip_values import LAN, drain, node
 
 if TYPE_CHECKING:

@@ -11,7 +11,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.graph import Graph
     from podwire.agents.gossip.core.links.monitor import LinkMonitor
     from podwire.agents.gossip.core.links.policy import LinkPolicy
-    from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
+    from podwire.agents.gossip.core.links.sizes import SizeMonitor
+    from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 
 # Every update costs a message to each node, so the pause between two grows with the cluster.
 PAUSE_S: Final = 0.2

@@ -18,8 +18,9 @@ from podwire.agents.gossip.core.links.monitor import MAX_WITHHELD, LinkMonitor
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.report import parse_report, with_report
+from podwire.agents.gossip.core.links.sizes import SizeMonitor
 from podwire.agents.gossip.core.links.traffic import TrafficWatch
-from podwire.agents.gossip.core.links.tunnels import SizeMonitor, TunnelMonitor
+from podwire.agents.gossip.core.links.tunnels import TunnelMonitor
 from podwire.agents.gossip.core.member import GONE, emit_alive
 from podwire.agents.gossip.core.messages import Ping, Suspect, emit_message
 from podwire.agents.gossip.core.streams import MemberState

@@ -9,8 +9,6 @@ forward.  So pings also travel inside the tunnel, and their acks return the same
 - While a relay receives pod packets, the nodes right behind it are pinged through it, in turn.  If
   that fails, the relay is asked to test its own tunnel to that node.  If both links are still
   reported as clean afterwards, the relay does not forward.
-- If a neighbor returns fewer pod packets than it is sent, it gets a full-sized ping and a small
-  one.  If only the small ones are answered, time after time, the link is an MTU black hole.
 
 A route that has failed is retested until it works, even when no traffic uses it any more.
 """
@@ -18,10 +16,8 @@ A route that has failed is retested until it works, even when no traffic uses it
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.gossip.core.links.estimator import PROBATION_S
 from podwire.agents.gossip.core.links.link import MAX_ROUND_TRIP_S, Link, Route
 
 if TYPE_CHECKING:
@@ -39,17 +35,6 @@ RELAY_TOLERANCE: Final = 4.0
 # The acks of a lossy link that prove its silent tunnel broken.  Loss hits both alike, so at any
 # rate of loss, each ack roughly halves the chance that the tunnel was only unlucky.
 LOSSY_LINK_ACKS: Final = 20
-# The acks of small pings, without one of a full-sized ping, that prove a black hole.  If half of
-# all round trips fail, chance explains that in six of a million tests.
-BLACK_HOLE_ACKS: Final = 12
-# The pause between two tests of a link's packet size.  It grows with the round trip, which spares
-# narrow links, and with the number of links under test, which bounds the rate of a node.
-MIN_SIZE_PAUSE_S: Final = 2.0
-MAX_SIZE_PAUSE_S: Final = 20.0
-SIZE_PAUSE_ROUND_TRIPS: Final = 30
-SIZE_PAUSE_EACH_TEST_S: Final = 0.25
-# The pings of a test whose acks still count; a full-sized one can be slower than later small ones.
-MAX_SIZE_PINGS: Final = 2 * BLACK_HOLE_ACKS
 
 
 class TunnelMonitor:
@@ -234,117 +219,3 @@ class TunnelMonitor:
                 self._tests[route].check(now)
                 self._pinger.schedule(self._tests[route])
             self._retest_at = now + self._interval_s if self._failed else math.inf
-
-
-@dataclass(slots=True)
-class _SizeTest:
-    """The full-sized pings in one tunnel."""
-
-    # When the next pair of pings is due, or else when the test is forgotten.
-    due_at: float
-    is_wanted: bool = True
-    pinged_at: float = -math.inf
-    # The acks of small pings since the last ack of a full-sized one.
-    small_acks: int = 0
-    recovered_at: float = -math.inf
-    # The last two round trips.  The shorter one counts, because a stall can explain the other.
-    round_trips_s: tuple[float, float] = (0.0, 0.0)
-    # When each unanswered ping was sent, and whether it is full-sized, by sequence number.
-    pings: dict[int, tuple[float, bool]] = field(default_factory=dict)
-
-    @property
-    def has_failed(self) -> bool:
-        return self.small_acks >= BLACK_HOLE_ACKS
-
-
-class SizeMonitor:
-    """Finds the links that drop only large packets; ``has_changes`` is set when those change.
-
-    ``send`` transmits a ping, which is full-sized if its second argument is True, and returns its
-    sequence number.  The ack has the ping's size, so one end tests both directions.  A small ping
-    follows each full-sized one, and only its ack makes the next pair follow soon.  So the pings
-    cannot fill a queue, and their fate says nothing about whether the link is up.
-    """
-
-    def __init__(
-        self,
-        graph: Graph,
-        policy: LinkPolicy,
-        links: LinkMonitor,
-        send: Callable[[Route, bool], int],
-    ) -> None:
-        self.has_changes = False
-        self._graph = graph
-        self._policy = policy
-        self._links = links
-        self._send = send
-        # At most one test for each neighbor and IP family.
-        self._tests: dict[Route, _SizeTest] = {}
-        self._due_at = math.inf
-
-    def black_holes(self) -> frozenset[int]:
-        """Return the neighbors whose tunnels pass small pings, but no full-sized ones."""
-        return frozenset(route.via for route, test in self._tests.items() if test.has_failed)
-
-    def neighbor_is_unbalanced(self, neighbor: int, family: int, now: float) -> None:
-        """Test the tunnel to a neighbor that may be losing pod packets, as soon as that is due."""
-        test = self._tests.setdefault(Route(neighbor, neighbor, family), _SizeTest(now))
-        test.is_wanted = True
-        self._due_at = min(self._due_at, test.due_at)
-
-    def acked(self, seq: int, now: float) -> None:
-        """Handle an ack, which may be that of another kind of ping."""
-        test = next((test for test in self._tests.values() if seq in test.pings), None)
-        if test is None:
-            return
-        sent_at, is_full_sized = test.pings.pop(seq)
-        had_failed = test.has_failed
-        test.round_trips_s = test.round_trips_s[1], now - sent_at
-        test.due_at = test.pinged_at + self._pause_s(test)
-        if is_full_sized:
-            test.small_acks = 0
-            test.pings.clear()
-            if had_failed:
-                test.recovered_at = now
-        elif not had_failed:
-            test.small_acks += 1
-            if not test.has_failed:
-                test.due_at = test.pinged_at + self._policy.retry_s * self._policy.patience
-            elif now - test.recovered_at < PROBATION_S:
-                # A full queue can drop only large packets too, and drains during each detour.
-                test.due_at += self._policy.hold_down_s
-        self.has_changes = self.has_changes or test.has_failed != had_failed
-        self._due_at = min(self._due_at, test.due_at)
-
-    def _pause_s(self, test: _SizeTest) -> float:
-        for_link_s = min(MAX_SIZE_PAUSE_S, SIZE_PAUSE_ROUND_TRIPS * min(test.round_trips_s))
-        return max(MIN_SIZE_PAUSE_S, for_link_s, SIZE_PAUSE_EACH_TEST_S * len(self._tests))
-
-    def get_timer(self) -> float:
-        """Return when ``handle_timer`` has something to do."""
-        return self._due_at
-
-    def handle_timer(self, now: float) -> None:
-        """Send the pings that are due, and forget the tests that have no reason any more."""
-        if now < self._due_at:
-            return
-        for route, test in list(self._tests.items()):
-            if not self._graph.takes_part(route.via) or route.via in self._links.down:
-                del self._tests[route]
-                self.has_changes = self.has_changes or test.has_failed
-            elif test.due_at <= now and (test.is_wanted or test.small_acks):
-                self._ping(route, test, now)
-            elif test.due_at <= now:
-                del self._tests[route]
-        self._due_at = min((test.due_at for test in self._tests.values()), default=math.inf)
-
-    def _ping(self, route: Route, test: _SizeTest, now: float) -> None:
-        # A test begins with a small ping alone, whose ack waits until a burst has left the queue.
-        sizes = [True] if test.small_acks else []
-        if not test.has_failed:
-            sizes.append(False)
-        for is_full_sized in sizes:
-            test.pings[self._send(route, is_full_sized)] = now, is_full_sized
-            self._links.charge_ping()
-        test.pings = dict(list(test.pings.items())[-MAX_SIZE_PINGS:])
-        test.is_wanted, test.pinged_at, test.due_at = False, now, now + self._pause_s(test)

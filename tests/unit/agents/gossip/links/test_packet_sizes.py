@@ -12,7 +12,7 @@ from podwire.agents.gossip.core.links.advertiser import Advertiser
 from podwire.agents.gossip.core.links.link import Route
 from podwire.agents.gossip.core.links.paths import last_hops
 from podwire.agents.gossip.core.links.report import LinkProblem, parse_report
-from podwire.agents.gossip.core.links.tunnels import SizeMonitor
+from podwire.agents.gossip.core.links.sizes import SizeMonitor
 from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import DEAD, earlier_node, node, report
 
