@@ -151,6 +151,39 @@ def test_a_tunnel_with_a_larger_mtu_than_the_pods_is_no_black_hole() -> None:
     podwire.run(main, time="virtual", seed=1)
 
 
+def test_a_black_hole_that_appears_under_load_is_found_before_the_next_routine_test() -> None:
+    async def main() -> None:
+        async with started() as scene, scene.cluster.impair("node-0", "node-2", rate="2mbit"):
+            for _ in range(15):
+                await scene.transfer(1)
+            async with scene.cluster.impair("node-0", "node-2", mtu=1400):
+                await scene.transfer(8)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+def test_bursts_of_tcp_keep_their_throughput_on_a_narrow_link() -> None:
+    burst, received = 11_200, bytearray()  # 70 % of the link's rate
+
+    async def receive(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(burst):
+                received.extend(data)
+
+    async def main() -> None:
+        async with started() as scene, scene.cluster.impair("node-0", "node-2", rate="128kbit"):
+            network = scene.cluster.network
+            server = await network("server").start_server(receive, scene.address, 9)
+            _, writer = await network("client").open_connection(scene.address, 9)
+            with contextlib.closing(server), contextlib.closing(writer):
+                for _ in range(6):
+                    writer.write(bytes(burst))
+                    await asyncio.sleep(1)
+                assert len(received) == 6 * burst
+
+    podwire.run(main, time="virtual", seed=1)
+
+
 def test_padding_does_not_disturb_a_narrow_link() -> None:
     async def main() -> None:
         async with started() as scene, scene.cluster.impair("node-0", "node-2", rate="64kbit"):

@@ -26,7 +26,7 @@ the ``monitor`` distinguishes three kinds of links that are down:
 - *Urgent*: advertised although the peer may be dead, because it is a relay or there is no witness.
 
 ``tunnels`` tests the tunnels and the relays that carry pod packets in the same way.  Where
-responses are missing, a node sends full-sized pings; a link that drops only those is lossy.
+responses are missing, ``sizes`` sends full-sized pings; a link that drops only those is lossy.
 
 **Cost.**  The fate of a link's pings goes to its ``estimator``, which keeps three values, and
 quantizes them with hysteresis into one ``Cost``:

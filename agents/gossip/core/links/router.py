@@ -327,7 +327,7 @@ class Router:
         for address in unbalanced:
             self.knowledge.neighbor_is_unbalanced(address, now)
             if self._tests_sizes:
-                self._sizes.neighbor_is_unbalanced(address, family, now)
+                self._sizes.neighbor_is_unbalanced(address, family, by_address[address], now)
         for address in long_unbalanced:
             self._links.watch(address, now)
         for address in busy:

@@ -3,6 +3,11 @@
 If a neighbor returns fewer pod packets than it is sent, it gets a full-sized ping and a small one
 in its tunnel.  If only the small ones are answered, time after time, the link is a black hole.  It
 is then retested until it works, even when no traffic uses it any more.
+
+Healthy TCP also returns fewer packets.  So a link that has passed is tested again soon only if its
+traffic changes sharply, as when a transfer stalls.  Otherwise it gets a rare *routine* test.  That
+ends without a full-sized ping if the traffic fills a queue: the link is evidently transmitting the
+packets, and is so narrow that the ping's delay could make TCP time out.
 """
 
 from __future__ import annotations
@@ -24,7 +29,12 @@ if TYPE_CHECKING:
 # The acks of small pings, without one of a full-sized ping, that prove a black hole.  If half of
 # all round trips fail, chance explains that in six of a million tests.
 BLACK_HOLE_ACKS: Final = 12
-# The pause between two tests of a link's packet size.  It grows with the round trip, which spares
+# The pause between two routine tests.
+ROUTINE_PAUSE_S: Final = 20.0
+# The traffic has changed if a rate differs by more than this factor between two such periods.
+CHANGE_FACTOR: Final = 3
+RATE_PERIOD_S: Final = 2.0
+# The least pause between two tests of a link.  It grows with the round trip, which spares
 # narrow links, and with the number of links under test, which bounds the rate of a node.
 MIN_SIZE_PAUSE_S: Final = 2.0
 MAX_SIZE_PAUSE_S: Final = 20.0
@@ -35,12 +45,37 @@ MAX_SIZE_PINGS: Final = 2 * BLACK_HOLE_ACKS
 
 
 @dataclass(slots=True)
+class _Traffic:
+    """The rates of the pod packets in one tunnel."""
+
+    # When the current period began, and the packets sent and received until then.
+    since: float
+    counts: tuple[int, int]
+    # The responses per second in the last period, and the missing ones.
+    rates: tuple[float, ...] = ()
+
+    def update(self, counts: tuple[int, int], now: float) -> bool:
+        """Take the counters, and return whether they end a period that was unlike the last one."""
+        period_s = now - self.since
+        if period_s < RATE_PERIOD_S:
+            return False
+        sent, received = counts[0] - self.counts[0], counts[1] - self.counts[1]
+        before, self.rates = self.rates, (received / period_s, max(0, sent - received) / period_s)
+        self.since, self.counts = now, counts
+        pairs = zip(before, self.rates, strict=False)
+        return any(max(pair) > CHANGE_FACTOR * min(pair) for pair in pairs)
+
+
+@dataclass(slots=True)
 class _SizeTest:
     """The full-sized pings in one tunnel."""
 
-    # When the next pair of pings is due, or else when the test is forgotten.
+    traffic: _Traffic
+    # The earliest time for the next pings.
     due_at: float
-    is_wanted: bool = True
+    routine_at: float = -math.inf
+    is_wanted: bool = False
+    is_routine: bool = True
     pinged_at: float = -math.inf
     # The acks of small pings since the last ack of a full-sized one.
     small_acks: int = 0
@@ -53,6 +88,17 @@ class _SizeTest:
     @property
     def has_failed(self) -> bool:
         return self.small_acks >= BLACK_HOLE_ACKS
+
+    @property
+    def is_active(self) -> bool:
+        return self.is_wanted or self.small_acks > 0
+
+    @property
+    def timer(self) -> float:
+        """When the next pings are due, or else when the test is forgotten."""
+        if self.is_active:
+            return self.due_at
+        return max(self.due_at, self.traffic.since + ROUTINE_PAUSE_S)
 
 
 class SizeMonitor:
@@ -84,11 +130,20 @@ class SizeMonitor:
         """Return the neighbors whose tunnels pass small pings, but no full-sized ones."""
         return frozenset(route.via for route, test in self._tests.items() if test.has_failed)
 
-    def neighbor_is_unbalanced(self, neighbor: int, family: int, now: float) -> None:
-        """Test the tunnel to a neighbor that may be losing pod packets, as soon as that is due."""
-        test = self._tests.setdefault(Route(neighbor, neighbor, family), _SizeTest(now))
-        test.is_wanted = True
-        self._due_at = min(self._due_at, test.due_at)
+    def neighbor_is_unbalanced(
+        self, neighbor: int, family: int, counts: tuple[int, int], now: float
+    ) -> None:
+        """Take the pod packets sent to and received from a neighbor that may be losing some."""
+        route = Route(neighbor, neighbor, family)
+        test = self._tests.get(route)
+        if test is None:
+            test = self._tests[route] = _SizeTest(_Traffic(now, counts), now)
+        if test.traffic.update(counts, now):
+            test.is_wanted, test.is_routine = True, False
+        elif not test.is_active and now >= max(test.due_at, test.routine_at):
+            # It starts at once, to meet the queue of the packets that have just been sent.
+            test.is_wanted = test.is_routine = True
+        self._due_at = min(self._due_at, test.timer)
 
     def acked(self, seq: int, now: float) -> None:
         """Handle an ack, which may be that of another kind of ping."""
@@ -99,20 +154,31 @@ class SizeMonitor:
         had_failed = test.has_failed
         test.round_trips_s = test.round_trips_s[1], now - sent_at
         test.due_at = test.pinged_at + self._pause_s(test)
-        if is_full_sized:
+        if is_full_sized or self._has_met_queue(test):
             test.small_acks = 0
+            # A change can be seen only once the rates are known.
+            test.routine_at = now + ROUTINE_PAUSE_S if test.traffic.rates else now
             test.pings.clear()
             if had_failed:
                 test.recovered_at = now
         elif not had_failed:
             test.small_acks += 1
             if not test.has_failed:
-                test.due_at = test.pinged_at + self._policy.retry_s * self._policy.patience
+                test.due_at = test.pinged_at + self._retry_s
             elif now - test.recovered_at < PROBATION_S:
                 # A full queue can drop only large packets too, and drains during each detour.
                 test.due_at += self._policy.hold_down_s
         self.has_changes = self.has_changes or test.has_failed != had_failed
-        self._due_at = min(self._due_at, test.due_at)
+        self._due_at = min(self._due_at, test.timer)
+
+    @property
+    def _retry_s(self) -> float:
+        return self._policy.retry_s * self._policy.patience
+
+    def _has_met_queue(self, test: _SizeTest) -> bool:
+        """True if the second ack of a routine test shows that the first one waited in a queue."""
+        first_s, second_s = test.round_trips_s
+        return test.is_routine and test.small_acks == 1 and first_s - second_s > self._retry_s
 
     def _pause_s(self, test: _SizeTest) -> float:
         for_link_s = min(MAX_SIZE_PAUSE_S, SIZE_PAUSE_ROUND_TRIPS * min(test.round_trips_s))
@@ -130,15 +196,17 @@ class SizeMonitor:
             if not self._graph.takes_part(route.via) or route.via in self._links.down:
                 del self._tests[route]
                 self.has_changes = self.has_changes or test.has_failed
-            elif test.due_at <= now and (test.is_wanted or test.small_acks):
+            elif test.timer <= now and test.is_active:
                 self._ping(route, test, now)
-            elif test.due_at <= now:
+            elif test.timer <= now:
                 del self._tests[route]
-        self._due_at = min((test.due_at for test in self._tests.values()), default=math.inf)
+        self._due_at = min((test.timer for test in self._tests.values()), default=math.inf)
 
     def _ping(self, route: Route, test: _SizeTest, now: float) -> None:
         # A test begins with a small ping alone, whose ack waits until a burst has left the queue.
-        sizes = [True] if test.small_acks else []
+        # If that ack is late, a second one tells a queue from latency.
+        is_late = test.small_acks == 1 and test.round_trips_s[1] > self._retry_s
+        sizes = [True] if test.small_acks and not (is_late and test.is_routine) else []
         if not test.has_failed:
             sizes.append(False)
         for is_full_sized in sizes:

@@ -23,7 +23,7 @@ def with_black_hole() -> Neighborhood:
     """Return n1, which has just found that its link to n2 drops large packets."""
     near = Neighborhood()
     near.black_holes.add(TUNNEL)
-    near.sizes.neighbor_is_unbalanced(2, 4, 0.0)
+    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
     near.run(1.05)
     assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), False)
     near.run(0.1)
@@ -33,19 +33,73 @@ def with_black_hole() -> Neighborhood:
     return near
 
 
-def run_unbalanced(near: Neighborhood, seconds: int, neighbors: range = range(2, 3)) -> None:
-    for _ in range(seconds * 10):
-        for neighbor in neighbors:
-            near.sizes.neighbor_is_unbalanced(neighbor, 4, near.now)
-        near.run(0.1)
+class Traffic:
+    """Pod packets from n1 to some neighbors, which return fewer."""
+
+    def __init__(self, near: Neighborhood, neighbors: range = range(2, 3)) -> None:
+        self._near = near
+        self._neighbors = neighbors
+        self._counts = 0, 0
+
+    def run(self, seconds: int, *, answered: int = 10, missing: int = 10) -> None:
+        """Report these numbers of packets eight times a second."""
+        for _ in range(seconds * 8):
+            self._counts = self._counts[0] + answered + missing, self._counts[1] + answered
+            for neighbor in self._neighbors:
+                self._near.sizes.neighbor_is_unbalanced(neighbor, 4, self._counts, self._near.now)
+            self._near.run(0.125)
 
 
-def test_a_working_link_gets_one_test_for_each_pause_with_missing_responses() -> None:
+def test_a_link_with_steady_traffic_is_tested_rarely_once_its_rates_are_known() -> None:
     near = Neighborhood()
-    run_unbalanced(near, 5)
-    near.run(60)
-    assert near.full_sized_at == [0.1, 2.2, 4.3, 6.4]
+    Traffic(near).run(50)
+    near.run(20)
+    assert near.full_sized_at == [0.1, 2.225, 22.35, 42.475]
     assert (near.sizes.has_changes, near.sizes.get_timer()) == (False, math.inf)
+
+
+@pytest.mark.parametrize(
+    ("answered", "missing", "is_found"),
+    [(2, 10, True), (10, 2, True), (10, 35, True), (4, 10, False), (10, 29, False)],
+)
+def test_a_sharp_change_of_the_traffic_brings_the_next_test_forward(
+    answered: int, missing: int, is_found: bool
+) -> None:
+    near = Neighborhood()
+    traffic = Traffic(near)
+    traffic.run(6)
+    near.black_holes.add(TUNNEL)
+    traffic.run(4, answered=answered, missing=missing)
+    assert bool(near.sizes.black_holes()) is is_found
+    traffic.run(14, answered=answered, missing=missing)
+    assert near.sizes.black_holes() == {2}
+
+
+@pytest.mark.parametrize(("later_round_trip_s", "full_sized_pings"), [(0.3, 0), (0.45, 1)])
+def test_a_routine_test_spares_a_link_with_a_queue_but_not_one_with_latency(
+    later_round_trip_s: float, full_sized_pings: int
+) -> None:
+    near = Neighborhood()
+    near.delays[2] = 0.5
+    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
+    near.run(0.1)
+    near.delays[2] = later_round_trip_s
+    near.run(30)
+    assert (len(near.full_sized_at), near.sizes.get_timer()) == (full_sized_pings, math.inf)
+
+
+def test_a_queue_does_not_end_a_test_that_follows_a_change_of_the_traffic() -> None:
+    near = Neighborhood()
+    traffic = Traffic(near)
+    traffic.run(6)
+    near.black_holes.add(TUNNEL)
+    traffic.run(2, answered=0)
+    near.delays[2] = 0.5
+    near.sizes.neighbor_is_unbalanced(2, 4, (1140, 480), near.now)
+    near.run(0.1)
+    del near.delays[2]
+    near.run(2)
+    assert near.sizes.black_holes() == {2}
 
 
 def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
@@ -58,17 +112,18 @@ def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
     near.black_holes.clear()
     near.run(2)
     assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), True)
-    near.run(2)
+    near.run(20)
     assert near.sizes.get_timer() == math.inf
 
 
 def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
     near = with_black_hole()
     near.black_holes.clear()
-    run_unbalanced(near, 3)
+    traffic = Traffic(near)
+    traffic.run(5)
     assert not near.sizes.black_holes()
     near.black_holes.add(TUNNEL)
-    run_unbalanced(near, 3)
+    traffic.run(4, answered=0)
     near.black_holes.clear()
     near.run(near.policy.hold_down_s)
     assert near.sizes.black_holes() == {2}
@@ -78,7 +133,7 @@ def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
 
 def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> None:
     near = with_black_hole()
-    near.sizes.neighbor_is_unbalanced(2, 6, near.now)
+    near.sizes.neighbor_is_unbalanced(2, 6, (2, 0), near.now)
     near.run(5)
     assert near.sizes.black_holes() == {2}
 
@@ -86,7 +141,7 @@ def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> N
 def test_a_tunnel_that_drops_everything_is_no_black_hole() -> None:
     near = Neighborhood()
     near.blocked.add(TUNNEL)
-    run_unbalanced(near, 29)
+    Traffic(near).run(29)
     assert (near.sizes.black_holes(), near.full_sized_at) == (set(), [])
 
 
@@ -102,9 +157,9 @@ def test_random_loss_is_no_black_hole(loss: float) -> None:
         return seq
 
     sizes, now = SizeMonitor(near.graph, near.policy, near.links, send), 0.0
-    for _ in range(500):
-        sizes.neighbor_is_unbalanced(2, 4, now)
-        now = sizes.get_timer()
+    for _ in range(5000):
+        now += 2
+        sizes.neighbor_is_unbalanced(2, 4, (2, 0), now)
         sizes.handle_timer(now)
         while acks:
             sizes.acked(acks.pop(0), now)
@@ -115,16 +170,18 @@ def test_random_loss_is_no_black_hole(loss: float) -> None:
 def test_a_narrow_link_is_tested_less_often(round_trip_s: float, pause_s: float) -> None:
     near = Neighborhood()
     near.delays[2] = round_trip_s
-    run_unbalanced(near, 46)
-    # Each full-sized ping waits for the ack of a small one.
-    expected = [round_trip_s, 2 * round_trip_s + pause_s, 3 * round_trip_s + 2 * pause_s]
-    assert near.full_sized_at[:3] == pytest.approx(expected)
+    near.black_holes.add(TUNNEL)
+    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
+    near.run(70)
+    # The first full-sized ping waits for the acks of two small ones.
+    assert near.full_sized_at[0] == pytest.approx(2 * round_trip_s)
+    assert near.full_sized_at[-1] - near.full_sized_at[-2] == pytest.approx(pause_s)
 
 
 def test_many_links_share_one_rate() -> None:
     near = Neighborhood(41)
-    run_unbalanced(near, 29, range(2, 42))
-    assert sorted(set(near.full_sized_at)) == [0.1, 10.2, 20.3]
+    Traffic(near, range(2, 42)).run(29)
+    assert sorted(set(near.full_sized_at)) == [0.1, 10.225]
 
 
 def test_a_test_ends_with_its_link_or_its_node() -> None:
@@ -139,7 +196,7 @@ def test_a_test_ends_with_its_link_or_its_node() -> None:
 
 def test_a_node_that_answers_no_pings_in_the_tunnel_is_not_tested() -> None:
     near = Neighborhood(3, earlier_node(2))
-    run_unbalanced(near, 3)
+    Traffic(near).run(3)
     assert near.full_sized_at == []
 
 
