@@ -151,11 +151,13 @@ def test_a_tunnel_with_a_larger_mtu_than_the_pods_is_no_black_hole() -> None:
     podwire.run(main, time="virtual", seed=1)
 
 
-def test_a_black_hole_that_appears_under_load_is_found_before_the_next_routine_test() -> None:
+def test_a_black_hole_that_appears_later_is_found_before_the_next_routine_test() -> None:
     async def main() -> None:
-        async with started() as scene, scene.cluster.impair("node-0", "node-2", rate="2mbit"):
-            for _ in range(15):
-                await scene.transfer(1)
+        async with started() as scene:
+            # Requests without responses make the link pass its first tests.
+            rule = "FORWARD", "-p", "icmp", "-j", "DROP"
+            await scene.cluster.exec("node-2", "iptables", "-I", *rule)
+            await scene.ping("-i", "0.05", "-c", "120", "-W", "1")
             async with scene.cluster.impair("node-0", "node-2", mtu=1400):
                 await scene.transfer(8)
 
