@@ -99,6 +99,18 @@ def test_a_queue_does_not_end_a_test_that_follows_a_change_of_the_traffic() -> N
     near.run(0.1)
     del near.delays[2]
     near.run(2)
+    assert (near.sizes.black_holes(), near.full_sized_at[2]) == ({2}, 8.5)
+
+
+def test_a_queue_does_not_end_a_test_whose_full_sized_pings_are_missing() -> None:
+    near = Neighborhood()
+    near.black_holes.add(TUNNEL)
+    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
+    near.run(0.35)
+    near.delays[2] = 0.5
+    near.run(0.1)
+    del near.delays[2]
+    near.run(2)
     assert near.sizes.black_holes() == {2}
 
 
