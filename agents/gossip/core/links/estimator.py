@@ -119,9 +119,14 @@ class Estimator:
         return len(self._round_trips_ms) >= ROUND_TRIPS
 
     @property
+    def last_round_trip_ms(self) -> float:
+        """The round trip of the latest ack, of which there must be one."""
+        return self._round_trips_ms[-1]
+
+    @property
     def is_latency_uncertain(self) -> bool:
         """True if there are too few round trips, or the last one contradicts the cost."""
-        return not self.has_latency or self._differs(self._round_trips_ms[-1])
+        return not self.has_latency or self._differs(self.last_round_trip_ms)
 
     @property
     def _step_ms(self) -> float:

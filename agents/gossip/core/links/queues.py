@@ -11,8 +11,12 @@ third change of the latency in quick succession starts a *hold*:
 - If the queue overflows, paths avoid the link like a flapping one, with either metric.
 
 Only the flow's return can show whether the link has recovered.  So a hold ends a while after the
-queue was last seen, and sooner if the node's load has ended.  If the queue returns, the next hold
-is longer.
+queue last grew, and sooner if the node's load has ended.  The next hold is long only if the load
+is evidently the cause, because its end is then the only sign of a recovery:
+
+- The queue first grew with a new flow, which still runs.  Otherwise the link itself has changed.
+- The round trip was steady during the hold.  Jitter or a slow neighbor keeps it moving.
+- The queue is too long to consist of gossip's own packets.
 """
 
 from __future__ import annotations
@@ -33,8 +37,9 @@ class _Hold(NamedTuple):
     without_load_s: float
 
 
-# Successive holds.  The load may only have moved to a path that avoids this node, or paused.
-HOLDS: Final = (_Hold(40, 10), _Hold(320, 40), _Hold(640, 160))
+# The load may only have moved to a path that avoids this node, or paused.
+SHORT_HOLD: Final = _Hold(40, 10)
+LONG_HOLD: Final = _Hold(320, 40)
 # The changes that prove a queue, each within this time and two round trips of the previous one.
 CHANGES: Final = 3
 SUCCESSION_S: Final = 5.0
@@ -44,17 +49,23 @@ RELAPSE_CHANGES: Final = 2
 # A queue's delay is rounded up to one of these penalties.  A shorter delay than the least is noise.
 PENALTIES_MS: Final = (64, 512, 4096)
 MIN_QUEUE_MS: Final = 16
+# On a narrow link, a full-sized ping alone can cause a shorter queue than this.
+MIN_LONG_QUEUE_MS: Final = 250
+# This many round trips of a hold show whether it was steady.
+MAX_ROUND_TRIPS: Final = 32
 # With this many held links, a node stops looking for a wider one.
 MAX_TRIED_LINKS: Final = 2
-# A hold does not end while the queue is this long, however steady it is.
+# A hold does not end while the queue is this long, and loss is then taken for its overflow.
 STANDING_QUEUE_MS: Final = 1000
 # If a link goes down with such a queue, its acks have only become too late to count.
 OVERFLOW_MS: Final = 3000
 # The load is averaged over this time.  Its lowest value in two such periods is the background.
 LOAD_MEMORY_S: Final = 2.0
 BACKGROUND_PERIOD_S: Final = 8.0
-# The load that filled a queue has ended when this share of it is left above the background.
+# The load that filled a queue has ended when this share of it is left above the background.  A
+# flow's first burst overstates it, whereas a long hold must not mistake other traffic for the flow.
 ENDED_SHARE: Final = 0.25
+LONG_ENDED_SHARE: Final = 0.75
 # A smaller rise above the background is no new flow.
 NEW_FLOW: Final = 1.1
 # Fewer packets each second are no load.
@@ -87,13 +98,10 @@ class Load:
         """Return the recent rate."""
         return self._rate * math.exp(min(0.0, self._rate_at - now) / LOAD_MEMORY_S)
 
-    def ended_below(self, now: float) -> float:
-        """Return the rate below which the traffic that fills a queue now will have ended."""
-        rate, background = self.packets_each_s(now), min(self._lowest)
-        if rate < NEW_FLOW * background:
-            # No flow has begun: the link has become too narrow for the existing ones.
-            background = 0.0
-        return background + ENDED_SHARE * (rate - background)
+    def background(self, now: float) -> float | None:
+        """Return the rate before a flow that has just begun, or None if there is no such flow."""
+        lowest = min(self._lowest)
+        return lowest if self.packets_each_s(now) > NEW_FLOW * lowest else None
 
 
 class Queue:
@@ -107,9 +115,11 @@ class Queue:
         self._empty_ms = self._full_ms = latency_ms
         self._succession_until = -math.inf
         self._has_overflowed = False
-        # The current or last hold, as an index of HOLDS.
-        self._level = 0
+        self._hold = SHORT_HOLD
         self._relapse_until = -math.inf
+        # The round trips of the current or last hold, by their end, after the queue had settled.
+        self._round_trips_ms: dict[float, float] = {}
+        self._background: float | None = None
         self._ended_below = 0.0
         self._seen_at = self._loaded_at = -math.inf
 
@@ -123,10 +133,6 @@ class Queue:
         """True if another change of the latency would add to the evidence of a queue."""
         return not self.is_held and now < self._succession_until
 
-    def has_history(self, now: float) -> bool:
-        """True while ``update`` has something to forget."""
-        return self.is_held or now < max(self._succession_until, self._relapse_until)
-
     def applied_to(self, cost: Cost, *, uses_latency: bool) -> Cost:
         """Return the cost to advertise instead of a measured one."""
         if not self.is_held:
@@ -134,6 +140,15 @@ class Queue:
         if uses_latency:
             cost = cost._replace(round_trip_ms=self._empty_ms + self.penalty_ms)
         return cost._replace(is_flapping=cost.is_flapping or self._has_overflowed)
+
+    def add_round_trip(self, round_trip_ms: float, ended_at: float) -> None:
+        """Take a single round trip, which shows jitter that the latency hides."""
+        if not self.is_held:
+            return
+        if ended_at < self._seen_at + SUCCESSION_S:
+            self._round_trips_ms.clear()
+        elif len(self._round_trips_ms) < MAX_ROUND_TRIPS:
+            self._round_trips_ms[ended_at] = round_trip_ms
 
     def update(self, latency_ms: int, load: Load, now: float) -> None:
         """Take the link's measured latency, and end a hold that is over."""
@@ -145,7 +160,7 @@ class Queue:
             self._seen_at = now
         if self._has_load(load, now):
             self._loaded_at = now
-        hold = HOLDS[self._level]
+        hold = self._hold
         idle_since = max(self._seen_at, self._loaded_at)
         if now >= min(self._seen_at + hold.under_load_s, idle_since + hold.without_load_s):
             self.is_held = self._has_overflowed = False
@@ -153,7 +168,7 @@ class Queue:
 
     def note_failure(self, *, is_down: bool) -> None:
         """Take note that the link is lossy or down, which a full queue explains."""
-        least_ms = OVERFLOW_MS if is_down else MIN_QUEUE_MS
+        least_ms = OVERFLOW_MS if is_down else STANDING_QUEUE_MS
         if self.is_held and self._latency_ms - self._empty_ms >= least_ms:
             self._has_overflowed = True
 
@@ -167,23 +182,42 @@ class Queue:
         if max(before_ms, latency_ms) - self._empty_ms < MIN_QUEUE_MS:
             return
         self._changes += 1
-        self._seen_at = now
+        has_risen = latency_ms > before_ms
+        if has_risen or not self.is_held:
+            self._seen_at = now
         self._succession_until = now + SUCCESSION_S + 2 * self._full_ms / 1000
         if not self.is_held:
-            self._consider_hold(load, now, has_risen=latency_ms > before_ms)
+            self._consider_hold(load, now, has_risen=has_risen)
 
     def _consider_hold(self, load: Load, now: float, *, has_risen: bool) -> None:
         is_relapse, other = now < self._relapse_until, load.filled
         if self._changes == 1 and not is_relapse:
-            self._ended_below = load.ended_below(now)
+            self._background = load.background(now)
+            self._ended_below = self._share_of_load(ENDED_SHARE, load, now)
         if has_risen and other is not None and other.is_held and other._has_load(load, now):
             self._full_ms = max(self._full_ms, self._empty_ms + other._full_ms - other._empty_ms)
-            self._ended_below = other._ended_below
+            self._background, self._ended_below = other._background, other._ended_below
         elif self._changes < (RELAPSE_CHANGES if is_relapse else CHANGES):
             return
-        self.is_held, load.filled = True, self
-        is_longer = is_relapse and self._has_load(load, now)
-        self._level = min(self._level + 1, len(HOLDS) - 1) if is_longer else 0
+        self.is_held, self._hold, load.filled = True, SHORT_HOLD, self
+        if is_relapse and self._is_caused_by(load, now):
+            self._hold = LONG_HOLD
+            self._ended_below = self._share_of_load(LONG_ENDED_SHARE, load, now)
+
+    def _is_caused_by(self, load: Load, now: float) -> bool:
+        has_new_flow = self._background is not None and self._has_load(load, now)
+        is_long = self._full_ms - self._empty_ms >= MIN_LONG_QUEUE_MS
+        return has_new_flow and is_long and self._was_steady()
+
+    def _was_steady(self) -> bool:
+        """True if the queue stayed empty or full for most of the last hold."""
+        ordered_ms = sorted(self._round_trips_ms.values()) or [self._empty_ms]
+        shortest_ms, median_ms = ordered_ms[0], ordered_ms[len(ordered_ms) // 2]
+        return median_ms - shortest_ms <= max(MIN_QUEUE_MS, shortest_ms - self._empty_ms)
+
+    def _share_of_load(self, share: float, load: Load, now: float) -> float:
+        background = self._background or 0.0
+        return background + share * (load.packets_each_s(now) - background)
 
     def _has_load(self, load: Load, now: float) -> bool:
         return load.packets_each_s(now) > max(self._ended_below, MIN_LOAD)

@@ -74,7 +74,7 @@ class Sampler:
         if estimate.has_latency and self._policy.holds_queues and link not in self._queues:
             self._queues[link] = Queue(estimate.latency_ms)
         cost = self._update_cost(link, now)
-        is_new = self._has_history(link, now) and link not in self._followed
+        is_new = estimate.has_history and link not in self._followed
         if is_new or cost != self._followed.get(link, Cost()):
             self._followed[link] = cost
             # The acks of a peer that has stalled look slow until the next ping has returned.
@@ -116,12 +116,8 @@ class Sampler:
             # A partition, a death or a lasting cut is no flapping.
             estimate.expire(math.inf)
         self._followed[link] = self._update_cost(link, now)
-        if not self._has_history(link, now) and estimate.cost == Cost():
+        if not estimate.has_history and self._followed[link] == Cost():
             del self._followed[link]
-
-    def _has_history(self, link: Link, now: float) -> bool:
-        queue = self._queues.get(link)
-        return link.estimate.has_history or (queue is not None and queue.has_history(now))
 
     # -- costs -------------------------------------------------------------------------------------
 
@@ -131,6 +127,7 @@ class Sampler:
         if queue is None:
             return estimate.cost
         queue.update(estimate.latency_ms, self.load, now)
+        queue.add_round_trip(estimate.last_round_trip_ms, link.answered_at)
         if self._policy.hold_down_s and (estimate.cost.is_lossy or not link.is_up):
             queue.note_failure(is_down=not link.is_up)
         return queue.applied_to(estimate.cost, uses_latency=self._policy.measures_latency)
@@ -214,8 +211,8 @@ class Sampler:
         return REVIEW_S * len(self._graph.nodes) if policy.measures_latency else math.inf, 1
 
     def _may_queue(self, link: Link, now: float) -> bool:
-        """True if the latency of a link that pods have used has just changed."""
-        queue = self._queues.get(link)
+        """True if paths follow latency, and that of a link that pods have used has just changed."""
+        queue = self._queues.get(link) if self._policy.measures_latency else None
         return queue is not None and queue.is_moving(now) and now - link.used_at < MEMORY_S
 
     def _needs_watch(self, link: Link, now: float) -> bool:

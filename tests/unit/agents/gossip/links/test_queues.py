@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass, field, replace
 
 import pytest
@@ -23,6 +24,8 @@ class Sender:
     # The link's latency after each step that the transfer has spent on it.
     filling_ms: tuple[int, ...] = (300, 700, 1500)
     delay_ms: int = EMPTY_MS
+    # What two of three round trips take longer, which does not change the latency.
+    jitter_ms: int = 0
     background: int = 0
     now: float = 0.0
     is_direct: bool = True
@@ -42,6 +45,8 @@ class Sender:
             self.steps_on_link = self.steps_on_link + 1 if transfer and self.is_direct else 0
             latency_ms = max([self.delay_ms, *self.filling_ms[: self.steps_on_link]])
             self.queue.update(latency_ms, self.load, self.now)
+            jitter_ms = self.jitter_ms if round(self.now / STEP_S) % 3 else 0
+            self.queue.add_round_trip(latency_ms + jitter_ms, self.now)
             cost = self.queue.applied_to(Cost(latency_ms), uses_latency=True)
             if self.is_direct != (cost.round_trip_ms < DETOUR_MS):
                 self.is_direct = not self.is_direct
@@ -50,17 +55,17 @@ class Sender:
 
 
 @pytest.mark.parametrize("background", [0, 30])
-def test_a_long_transfer_tries_its_link_ever_more_rarely(background: int) -> None:
+def test_a_long_transfer_tries_its_link_rarely(background: int) -> None:
     sender = Sender(background=background)
     sender.run(30)
     assert sender.run(10, transfer=20) == 3
     assert sender.run(290, transfer=20) == 2
-    assert sender.run(600, transfer=20) == 2
+    assert sender.run(600, transfer=20) == 4
     assert not sender.is_direct
 
 
 @pytest.mark.parametrize("background", [0, 30])
-@pytest.mark.parametrize(("transfer_s", "hold_s"), [(10, 10), (300, 40), (600, 160)])
+@pytest.mark.parametrize(("transfer_s", "hold_s"), [(10, 10), (300, 40), (600, 40)])
 def test_paths_return_after_the_load(transfer_s: int, hold_s: int, background: int) -> None:
     sender = Sender(background=background)
     sender.run(30)
@@ -78,11 +83,48 @@ def test_a_transfer_returns_to_a_link_that_has_become_wide() -> None:
     assert sender.run(300, transfer=20) == 0
 
 
-def test_a_link_that_becomes_narrow_under_a_transfer_is_held_too() -> None:
+def test_a_link_that_was_narrow_for_a_while_gets_its_transfer_back() -> None:
     sender = Sender(filling_ms=())
     sender.run(30, transfer=20)
     sender.filling_ms = (300,)
-    assert sender.run(300, transfer=20) == 5
+    assert sender.run(60, transfer=20) == 5
+    sender.filling_ms = ()
+    sender.run(40, transfer=20)
+    assert sender.is_direct
+
+
+@pytest.mark.parametrize(("jitter_ms", "has_returned"), [(10, False), (400, True)])
+def test_a_delay_that_also_varies_without_the_flow_gets_no_long_hold(
+    jitter_ms: int, has_returned: bool
+) -> None:
+    sender = Sender(jitter_ms=jitter_ms)
+    sender.run(60, transfer=20)
+    sender.filling_ms, sender.jitter_ms = (), 0
+    sender.run(40, transfer=20)
+    assert sender.is_direct == has_returned
+
+
+def test_a_queue_that_a_full_sized_ping_explains_gets_no_long_hold() -> None:
+    sender = Sender(filling_ms=(100,))
+    sender.run(60, transfer=20)
+    sender.filling_ms = ()
+    sender.run(40, transfer=20)
+    assert sender.is_direct
+
+
+def test_traffic_that_began_with_a_transfer_does_not_keep_its_hold() -> None:
+    sender = Sender(background=20)
+    sender.run(60, transfer=20)
+    sender.run(45)
+    assert sender.is_direct
+
+
+def test_the_late_news_of_a_drained_queue_does_not_prolong_a_hold() -> None:
+    queue = queue_after(100, 200, 300)
+    queue.update(EMPTY_MS, Load(), 11)
+    assert queue.is_held
+    queue.update(EMPTY_MS, Load(), 12)
+    assert not queue.is_held
 
 
 def test_pauses_of_the_load_do_not_start_the_changes_again() -> None:
@@ -135,9 +177,11 @@ def test_a_held_cost_has_coarse_steps(latencies_ms: tuple[int, ...], cost_ms: in
 @pytest.mark.parametrize(
     ("latencies_ms", "is_down", "is_avoided"),
     [
-        ((100, 200, 300), False, True),
+        ((100, 200, 1200), False, True),
+        # A slow neighbor on a lossy link.
+        ((450, 50, 450), False, False),
         ((100, 200, 20), False, False),
-        ((100, 200, 300), True, False),
+        ((100, 200, 1200), True, False),
         ((100, 200, 9000), True, True),
         ((9000,), True, False),
     ],
@@ -166,6 +210,30 @@ def test_a_drained_link_keeps_its_cost_except_in_earlier_replay_files(
     assert near.links.costs()[2].round_trip_ms == cost_ms
     near.run(15)
     assert near.links.costs()[2].round_trip_ms == 20
+
+
+@pytest.mark.parametrize(
+    ("held_delays_s", "cost_ms"), [((0.02, 0.02, 0.02, 0.1), 20 + 512), ((0.02, 0.1, 0.15), 20)]
+)
+def test_jitter_during_a_hold_keeps_the_next_one_short_unlike_single_slow_acks(
+    held_delays_s: tuple[float, ...], cost_ms: int
+) -> None:
+    near, sent = Neighborhood(), itertools.count(step=10)
+    near.policy.measures_latency = True
+
+    def run(seconds: float, *delays_s: float) -> None:
+        for delay_s in itertools.islice(itertools.cycle(delays_s), round(seconds / 0.2)):
+            near.delays[2] = delay_s
+            near.links.count_load(4, next(sent), near.now)
+            near.links.check(2, near.now)
+            near.run(0.2)
+
+    for delay_s in (0.02, 0.3, 0.02, 0.3):
+        run(3, delay_s)
+    run(45, *held_delays_s)
+    run(3, 0.3)
+    run(45, 0.02)
+    assert near.links.costs()[2].round_trip_ms == cost_ms
 
 
 @pytest.mark.parametrize(("narrow", "untried_ms"), [((2,), 20), ((2, 3), 20 + 512)])
