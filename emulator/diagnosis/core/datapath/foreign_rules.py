@@ -71,8 +71,13 @@ class _Match(NamedTuple):
     after: Step
 
 
-def unblocking(place: NetworkNamespace, drop: Step, evidence: Evidence) -> Unblocking:
-    """Return the remedy for a foreign rule's drop, on all machines that have that rule."""
+def unblocking(
+    place: NetworkNamespace, drop: Step, steps: Sequence[Step], evidence: Evidence
+) -> Unblocking:
+    """Return the remedy for a foreign rule's drop, on all machines that have that rule.
+
+    ``steps`` include those of the dropped packet.
+    """
     rule = drop["rule"]
     assert rule is not None
     if change := evidence.blocking_changes.get((place.node, packet_of(drop))):
@@ -81,14 +86,15 @@ def unblocking(place: NetworkNamespace, drop: Step, evidence: Evidence) -> Unblo
     # A firewall that denies by default is meant to stay, so it gets an exception.
     if default_deny := _default_deny(place, rule):
         advice = "Accept this traffic"
-        accept = accepting(rule["chain"], _match_options(drop, rule, evidence))
-        arguments = (*reported(default_deny["repair"]), *accept)
-        is_covered = _is_part_of_repair(arguments, place, rule, evidence)
-        command = "" if is_covered else str(place.command(arguments))
+        commands = []
+        for options in _exceptions(place, drop, steps, evidence):
+            arguments = (*reported(default_deny["repair"]), *accepting(rule["chain"], options))
+            if not _is_part_of_repair(arguments, place, rule, evidence):
+                commands.append(str(place.command(arguments)))
     else:
         advice = "Remove the rule" if rule["number"] else "Reset the policy"
-        command = removal(place, rule)
-    commands = (command, *_repairs_of_machines(place, rule, evidence))
+        commands = [removal(place, rule)]
+    commands += _repairs_of_machines(place, rule, evidence)
     distinct = list(dict.fromkeys(filter(None, commands)))
     return Unblocking(advice, " && ".join(distinct[:_MAX_COMMANDS]))
 
@@ -142,8 +148,10 @@ def _repairs_of_machines(
                 yield on_node(name, [reported(blocked["repair"])])
 
 
-def _match_options(drop: Step, rule: MatchedRule, evidence: Evidence) -> str:
-    """Return the options of an iptables rule for the traffic to which a dropped packet belongs."""
+def _exceptions(
+    place: NetworkNamespace, drop: Step, steps: Sequence[Step], evidence: Evidence
+) -> list[str]:
+    """Return the options of iptables rules for the traffic to which a dropped packet belongs."""
     header = outermost_header(drop)
     protocol = header["protocol"]
     if protocol == "ipip":
@@ -151,17 +159,39 @@ def _match_options(drop: Step, rule: MatchedRule, evidence: Evidence) -> str:
     elif protocol == "icmp" and evidence.version == 6:
         protocol = "ipv6-icmp"
     service = f"-p {protocol}"
-    if protocol in ("tcp", "udp"):
+    has_ports = protocol in ("tcp", "udp")
+    if has_ports:
         service += f" --dport {header['dport']}"
     if drop["outer"]:
-        return service  # all nodes need the tunnel, not only these two
+        return [service]  # all nodes need the tunnel, not only these two
     ends = f"-s {header['src']} -d {header['dst']}"
-    if drop["direction"] == "request":
-        return f"{ends} {service}"
+    is_untracked = _is_untracked(drop, steps)
+    if drop["direction"] != "request":
+        source_port = f" --sport {header['sport']}" if has_ports else ""
+        return [f"{ends} -p {protocol}{source_port}" if is_untracked else REPLIES]
+    exceptions = [f"{ends} {service}"]
+    # The replies to a forwarded packet meet the same rule, and no rule for their state helps.
+    owners = (place_with(evidence, header["src"]), place_with(evidence, header["dst"]))
+    if is_untracked and not any(owner and owner.key == place.key for owner in owners):
+        source_port = f" --sport {header['dport']}" if has_ports else ""
+        exceptions.append(f"-s {header['dst']} -d {header['src']} -p {protocol}{source_port}")
+    return exceptions
+
+
+def _is_untracked(drop: Step, steps: Sequence[Step]) -> bool:
+    """Return whether a packet belonged to no tracked connection where it was dropped."""
     # The table raw comes before connection tracking.
-    if rule["table"] == "raw":
-        return f"{ends} -p {protocol}"
-    return REPLIES
+    if drop["rule"] and drop["rule"]["table"] == "raw":
+        return True
+    for step in steps:
+        is_here = place_of(step) == place_of(drop) and step["outer"] is None
+        if not is_here or step["direction"] != drop["direction"]:
+            continue
+        if step["rule"] and step["rule"]["verdict"] in ("NOTRACK", "CT"):
+            return True
+        if step["event"] == "conntrack" and step["detail"].endswith(("UNTRACKED", "INVALID")):
+            return True
+    return False
 
 
 def _arguments(rule: MatchedRule, operation: str, policy: str) -> list[str]:
@@ -197,7 +227,7 @@ def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
     cause = f"{place}'s firewall {verb} {_traffic_name(drop, evidence)} by {rule_text(rule)}"
     if change := evidence.blocking_changes.get((place.node, packet_of(drop))):
         cause += f", because {shown_command(change)} {_what_changed(change)}"
-    advice, commands = unblocking(place, drop, evidence)
+    advice, commands = unblocking(place, drop, loss.steps, evidence)
     return place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, f"{advice}: {commands}")
 
 

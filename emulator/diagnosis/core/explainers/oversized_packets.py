@@ -133,7 +133,7 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
             repairs.clear()
         if not repairs or block_age_s < mtu_age_s + TOGETHER_S:
             kind, depth = FindingKind.MTU_BLACK_HOLE, Depth.FIREWALL
-            opening = unblocking(blocked.place, blocked.drop, loss.evidence)
+            opening = unblocking(blocked.place, blocked.drop, loss.exchange.steps, loss.evidence)
             repairs[f"let {icmp} pass"] = opening.commands
     elif not loss.journey.errors:
         cause += f" without an {icmp} error"

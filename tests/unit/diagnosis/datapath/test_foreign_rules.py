@@ -111,7 +111,7 @@ ENDS = "-s 10.244.0.5 -d 10.244.1.5"
         ("filter", {"outer": VXLAN, **REPLY_FIELDS}, "-p udp --dport 8472"),
         ("filter", {"outer": IPIP}, "-p 4"),
         ("filter", REPLY_FIELDS, "-m conntrack --ctstate ESTABLISHED,RELATED"),
-        ("raw", REPLY_FIELDS, "-s 10.244.1.5 -d 10.244.0.5 -p tcp"),
+        ("raw", REPLY_FIELDS, "-s 10.244.1.5 -d 10.244.0.5 -p tcp --sport 80"),
     ],
 )
 def test_a_default_deny_stays_and_gets_an_exception_for_the_traffic(table, fields, options):
