@@ -36,6 +36,7 @@ from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Findin
 from podwire.emulator.diagnosis.core.output.explained import explained_exchange
 from podwire.emulator.diagnosis.core.policies.ineffective import policy_notes
 from podwire.emulator.diagnosis.core.probes.suspects import suspects, unanswered_path
+from podwire.emulator.diagnosis.core.routing.avoided_links import avoidance_notes, avoided_paths
 from podwire.emulator.diagnosis.core.routing.missing_network import missing_network
 from podwire.emulator.diagnosis.core.routing.sandboxes import unconnected_pods
 from podwire.emulator.diagnosis.core.servers.former_hosts import why_host_is_gone
@@ -150,7 +151,8 @@ async def trace(
     elif client.ip and not attempt.made_for("connect"):
         _check_that_it_exists(attempt, finding, evidence)
     finding, outages = with_outages(attempt, finding, evidence, is_delivered=result.delivered)
-    result = replace(result, notes=[*result.notes, *outages])
+    avoided = await _avoided_links(attempt, evidence, api, status, transport)
+    result = replace(result, notes=[*result.notes, *outages, *avoided])
     hidden_comments = networks.find(status["network"]).hidden_comments if status["network"] else ""
     return replace(
         result,
@@ -265,6 +267,22 @@ async def _notes(
     notes += policy_notes(attempt, evidence)
     notes += stand_in_notes(attempt, evidence)
     return notes
+
+
+async def _avoided_links(
+    attempt: Attempt,
+    evidence: Evidence,
+    api: RestClient,
+    status: ClusterStatus,
+    transport: Connector,
+) -> list[str]:
+    """Return the notes on the paths that detours avoid, whose nodes no probe may have reached."""
+    paths = avoided_paths(attempt, evidence)
+    names = {*evidence.nodes, *evidence.silent}
+    if unread := set[str]().union(*paths) - names:
+        status = _with_only(status, names | unread)
+        evidence = await gather(api, status, transport, known=evidence.nodes, only_recent=True)
+    return list(avoidance_notes(paths, evidence))
 
 
 async def _evidence_for(
