@@ -277,12 +277,20 @@ class Membership:
         self._table.set_meta(meta if self._router is None else self._router.with_own_report(meta))
 
     def observe_traffic(
-        self, counters: Mapping[str, tuple[int, int]], *, now: float, family: int = 4
+        self,
+        counters: Mapping[str, tuple[int, int]],
+        *,
+        now: float,
+        family: int = 4,
+        is_direct: bool = False,
     ) -> None:
-        """Take the pod packets that a tunnel has sent to and received from each neighbor so far."""
+        """Take the pod packets that a tunnel has sent to and received from each neighbor so far.
+
+        With ``is_direct``, these are the ones between the nodes' own addresses, outside it.
+        """
         if self._router is not None:
             now = self._own_time(now)
-            self._router.observe_traffic(counters, family, now)
+            self._router.observe_traffic(counters, family, now, is_direct=is_direct)
             self._follow_changes(now)
 
     def probe(self, name: str, *, now: float) -> None:

@@ -46,6 +46,11 @@ class NodeRouting(NamedTuple):
         """True if this node, or one that it may relay for, can have a route to a node."""
         return self.has_gaps or (self.reroutes and not is_full_mesh)
 
+    @property
+    def can_reroute(self) -> bool:
+        """True if any packets of this node can take a detour, now or after a failure."""
+        return (self.has_gaps or self.reroutes) and self.name not in self.servers
+
     def hops(self, nodes: Collection[str], next_hops: Mapping[str, str]) -> NodeHops:
         """Return the hops to the other live ``nodes``, given the first relay of each detour."""
         detours = {name: hop for name, hop in next_hops.items() if name in nodes and hop in nodes}

@@ -105,7 +105,7 @@ class GossipNode(NodeNetwork):
         if settings.complete_detours and (graph is not None or settings.reroutes_node_traffic):
             from podwire.agents.gossip.node import node_detours
 
-            self._node_detours = node_detours.NodeDetours(config, settings, self._dataplane)
+            self._node_detours = node_detours.NodeDetours(network, machine, self._dataplane)
         initial = initial_members(planned_nodes, network, versions, graph, config.shared_host)
         self._log = EventLog(self._env, config.gateway)
         self._addresses: NodeAddresses = NodeAddresses(
@@ -206,6 +206,7 @@ class GossipNode(NodeNetwork):
             self._member,
             self._dataplane.tunnels,
             self._routes,
+            self._node_detours,
             settings=network.settings,
             gate=env.gate,
             receive=self._daemon.receive,

@@ -5,33 +5,48 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.core.node_routes import NodeRouting
+from podwire.agents.gossip.node.traffic import DirectCounters
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.core.routing import NodeIps, PodRoutes
-    from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.node.families import Dataplanes
-    from podwire.agents.pod_network.node_config import NodeConfig
+    from podwire.agents.gossip.settings import GossipNetworkSettings
+    from podwire.agents.pod_network import Machine
 
 
 class NodeDetours:
     """Applies the decisions of ``NodeRouting`` to the kernel."""
 
-    def __init__(self, config: NodeConfig, settings: GossipSettings, kernel: Dataplanes) -> None:
+    def __init__(
+        self, network: GossipNetworkSettings, machine: Machine, kernel: Dataplanes
+    ) -> None:
+        config = machine.config
         graph = config.topology.graph
         servers = {each.runs_on for each in config.topology.of_kind("server") if each.runs_on}
         self._routing = NodeRouting(
             config.name,
             frozenset(graph.unlinked_from(config.name) if graph else ()),
             has_gaps=graph is not None and 2 * len(graph.links) < graph.nodes * (graph.nodes - 1),
-            reroutes=settings.reroutes_node_traffic,
+            reroutes=network.settings.reroutes_node_traffic,
             servers=frozenset(servers),
         )
         self._kernel = kernel
+        conntrack = machine.kernel.root.netfilter.conntrack
+        self._counters = DirectCounters(conntrack, (config.ip, config.ip6), network.ports.vxlan)
         # What the kernel's routes were last computed from.
         self._is_needed = False
         self._nodes: dict[str, NodeIps] = {}
         self._next_hops: dict[str, str] = {}
+
+    def direct_packets(self, member: Membership, routes: PodRoutes) -> dict[str, tuple[int, int]]:
+        """Return the packets sent to and received from each neighbor outside the tunnels."""
+        if not self._routing.can_reroute:
+            return {}
+        nodes = routes.other_nodes()
+        for name in self._routing.servers:
+            nodes.pop(name, None)
+        return self._counters.read(nodes, member.next_hops)
 
     def is_outdated(self, member: Membership) -> bool:
         """True if the routes have become necessary or unnecessary since the last update."""

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.routing import PodRoutes
     from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.node.dataplane import Tunnel
+    from podwire.agents.gossip.node.node_detours import NodeDetours
     from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -46,6 +47,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         member: Membership,
         tunnels: Mapping[int, Tunnel],
         routes: PodRoutes,
+        node_detours: NodeDetours | None,
         *,
         settings: GossipSettings,
         gate: Gate,
@@ -55,6 +57,7 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._member = member
         self._tunnels = tunnels
         self._routes = routes
+        self._node_detours = node_detours
         self._is_woken_often = settings.probe_interval_s <= MAX_CHECK_S
         self._gate = gate
         self._receive = receive
@@ -63,6 +66,8 @@ class TunnelWatch(asyncio.DatagramProtocol):
         self._counters = {family: CorrectedCounters() for family in tunnels}
         self._sent = dict.fromkeys(tunnels, 0)
         self._busy_until = dict.fromkeys(tunnels, 0.0)
+        self._sent_directly = 0
+        self._direct_busy_until = 0.0
         # Off for replay files before 0.7.0.
         self._pace = ReadingPace(hurries_detours=settings.complete_detours)
         self._timer: asyncio.TimerHandle | None = None
@@ -83,10 +88,10 @@ class TunnelWatch(asyncio.DatagramProtocol):
     # -- traffic -----------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Report the counters of the tunnels that are busy to the member."""
+        """Report the counters of the busy tunnels, and of node traffic beside them."""
         now = self._loop.time()
         nodes = self._routes.names
-        sent_to: Counter[int] = Counter()
+        sent_to = self._check_direct_packets(now)
         for family, tunnel in self._tunnels.items():
             sent, received = tunnel.packets()
             if sent != self._sent[family]:
@@ -100,10 +105,25 @@ class TunnelWatch(asyncio.DatagramProtocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        is_busy = now < max(self._busy_until.values())
+        is_busy = now < max(self._direct_busy_until, *self._busy_until.values())
         if is_busy or not self._is_woken_often:
             pause_s = self._pace.next_pause_s(sent_to, now, has_relays=bool(self._member.next_hops))
             self._timer = self._loop.call_later(pause_s if is_busy else MAX_CHECK_S, self._recheck)
+
+    def _check_direct_packets(self, now: float) -> Counter[int]:
+        """Report the packets between the nodes' own addresses; return those sent to each node."""
+        if self._node_detours is None:
+            return Counter()
+        counters = self._node_detours.direct_packets(self._member, self._routes)
+        sent = sum(count for count, _ in counters.values())
+        if sent != self._sent_directly:
+            self._sent_directly, self._direct_busy_until = sent, now + BUSY_S
+        if now >= self._direct_busy_until:
+            return Counter()
+        # The pings of any one tunnel can test the link.
+        self._member.observe_traffic(counters, now=now, family=min(self._tunnels), is_direct=True)
+        nodes = self._routes.names.items()
+        return Counter({peer: counters[name][0] for peer, name in nodes if name in counters})
 
     def _recheck(self) -> None:
         self._timer = None

@@ -23,6 +23,9 @@ AGNHOST = "registry.k8s.io/e2e-test-images/agnhost:2.47"
 NETSHOOT = "nicolaka/netshoot"
 REROUTING = {"type": "gossip", "rerouteNodeTraffic": True}
 DEADLINE_S = 60
+RECOVERY_S = 0.8
+# After the start-up grace period.
+SETTLED_S = 10
 STRICT = "sysctl -w net.ipv4.conf.all.rp_filter=1"
 STATE = "ip rule; ip -6 rule; ip route show table all | grep 'table 794'; iptables-save | grep GOSS"
 
@@ -196,6 +199,62 @@ async def test_every_kind_of_access_works_across_a_cut_with_the_setting(family: 
         async with cluster.cut("node-0", "node-3"):
             await until_detour(cluster, 0, 3)
             await assert_all_access_works(cluster, names)
+
+
+async def start_pings(cluster: Cluster, source: str, target: str) -> asyncio.Task[float]:
+    """Start a flow; its task returns for how many seconds packets were lost."""
+
+    async def flow() -> float:
+        command = ("ping", "-q", "-c", "160", "-i", "0.05", "-W1", target)
+        summary = (await cluster.exec(source, *command)).stdout
+        return (160 - int(summary.partition(" received")[0].split()[-1])) * 0.05
+
+    task = asyncio.create_task(flow())
+    # The daemon notices a new flow with its next probe.
+    await asyncio.sleep(2)
+    return task
+
+
+@pytest.mark.parametrize(("family", "client"), [("ipv4", "node-0"), ("ipv6", "client")])
+async def test_a_flow_to_a_nodes_address_reveals_a_cut(family: str, client: str) -> None:
+    async with mesh(6, ipFamily=family) as cluster:
+        await cluster.apply(pod("client", "node-0", image=NETSHOOT, command=SLEEP))
+        await cluster.wait("pod/client")
+        await asyncio.sleep(SETTLED_S)
+        flow = await start_pings(cluster, client, await address_of(cluster, "node-3"))
+        async with cluster.cut("node-0", "node-3"):
+            assert 0 < await flow <= RECOVERY_S
+
+
+@pytest.mark.parametrize("fault", ["cut 0 1", "cut 1 2", "crash 1"])
+async def test_by_default_a_flow_to_a_far_address_soon_recovers(fault: str) -> None:
+    kind, *numbers = fault.split()
+    async with ring(5) as cluster:
+        await asyncio.sleep(SETTLED_S)
+        flow = await start_pings(cluster, "node-0", cluster.node("node-2").address)
+        async with getattr(cluster, kind)(*(f"node-{each}" for each in numbers)):
+            assert 0 < await flow <= RECOVERY_S
+
+
+@pytest.mark.parametrize("family", ["ipv4", "ipv6"])
+async def test_a_transfer_to_a_nodes_address_reveals_an_mtu_black_hole(family: str) -> None:
+    async with mesh(3, ipFamily=family) as cluster, cluster.impair("node-0", "node-2", mtu=1400):
+        far = await address_of(cluster, "node-2")
+        receiver = asyncio.create_task(sh(cluster, "node-2", f"nc -l {far} 5000 | wc -c"))
+        await until(lambda: sh(cluster, "node-2", "ss -Hltn sport = :5000"))
+        async with asyncio.timeout(8):
+            await sh(cluster, "node-0", f"head -c 100000 /dev/zero | nc -N {far} 5000")
+            assert (await receiver).strip() == "100000"
+
+
+async def test_a_flow_between_node_addresses_does_not_hide_a_blocked_tunnel() -> None:
+    async with mesh(3) as cluster:
+        near, far = (cluster.node(name).address for name in ("node-0", "node-2"))
+        await asyncio.sleep(SETTLED_S)
+        flow = await start_pings(cluster, "node-0", far)
+        await sh(cluster, "node-2", f"iptables -t raw -I PREROUTING -s {near} -p 4 -j DROP")
+        assert (await cluster.exec("node-0", "ping", "-c45", "-i0.1", "10.244.2.0")).exit_code == 0
+        await flow
 
 
 async def test_by_default_only_the_ends_of_a_cut_link_lose_each_other() -> None:

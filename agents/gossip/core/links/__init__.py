@@ -3,7 +3,7 @@
 Every node assumes a full mesh of ordinary links, and advertises only its exceptions.  Nodes are
 identified by their member addresses here, because those fit into a bitmap.
 
-**Tests.**  A hint only starts a test (``monitor``, ``pinger``).  Hints are a missed probe, pod
+**Tests.**  A hint only starts a test (``monitor``, ``pinger``).  Hints are a missed probe, users'
 packets without a response (``traffic``, ``counters``), and another node's report.  The test's pings
 decide whether the ``link`` is up or down.  One that the topology lacks is always down.
 

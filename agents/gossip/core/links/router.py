@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
 
+FAMILIES: Final = (4, 6)
 # The shortest time between two computations of the paths, which grows with the cluster.
 COMPUTE_PAUSE_S: Final = 0.02
 COMPUTE_PAUSE_EACH_NODE_S: Final = 0.001
@@ -106,7 +107,12 @@ class Router:
         self._advertiser = Advertiser(graph, policy, self._links, self._tunnels, self._sizes)
         self.knowledge = RoutingKnowledge(table, graph, self._links, settings)
         self.accusations = Accusations(table, graph, self._links, outbox, settings)
-        self._traffic = {family: TrafficWatch(self._links.round_trip_s) for family in (4, 6)}
+        # By family, and by whether the packets are direct: those must not hide a silent tunnel.
+        self._traffic = {
+            (family, is_direct): TrafficWatch(self._links.round_trip_s)
+            for family in FAMILIES
+            for is_direct in (False, True)
+        }
         self._alarm = Alarm(graph, self._links, policy)
         # The neighbors whose next ping carries the digest.
         self._digest_targets: set[int] = set()
@@ -300,7 +306,7 @@ class Router:
     def _test_link_to_requester(self, requester: int, family: int, now: float) -> None:
         """React to a ping that names a third node; only the test of a relay has an IP family."""
         is_down = requester in self._links.down
-        if family in self._traffic:
+        if family in FAMILIES:
             self._links.relaying_failed(requester, now)
             if not is_down:
                 self._tunnels.neighbor_is_silent(requester, family, now)
@@ -314,15 +320,22 @@ class Router:
         self._sizes.acked(seq, now)
 
     def observe_traffic(
-        self, counters: Mapping[str, tuple[int, int]], family: int, now: float
+        self,
+        counters: Mapping[str, tuple[int, int]],
+        family: int,
+        now: float,
+        *,
+        is_direct: bool = False,
     ) -> None:
-        """Take the pod packets sent to and received from each neighbor so far."""
+        """Take the packets sent to and received from each neighbor so far."""
         by_address = {
             address: counts
             for name, counts in counters.items()
             if self._graph.is_peer(address := self._graph.address_of(name))
         }
-        busy, unbalanced, long_unbalanced, silent = self._traffic[family].observe(by_address, now)
+        watch, other_watch = self._traffic[family, is_direct], self._traffic[family, not is_direct]
+        busy, unbalanced, long_unbalanced, silent = watch.observe(by_address, now)
+        other_watch.add_counters_to(by_address)
         self._links.count_load(family, sum(map(sum, by_address.values())), now)
         for address in unbalanced:
             self.knowledge.neighbor_is_unbalanced(address, now)

@@ -106,12 +106,18 @@ class _Neighbor:
 
 
 class TrafficWatch:
-    """Compares the packet counters of one tunnel with their previous values."""
+    """Compares the counters of one tunnel, or of direct packets, with their previous values."""
 
     def __init__(self, round_trip_s: Callable[[int], float]) -> None:
         """``round_trip_s`` returns the latency of the link to a neighbor."""
         self._round_trip_s = round_trip_s
         self._neighbors: dict[int, _Neighbor] = {}
+
+    def add_counters_to(self, counters: dict[int, tuple[int, int]]) -> None:
+        """Add the packets that were last observed to those of another kind."""
+        for address, neighbor in self._neighbors.items():
+            sent, received = counters.get(address, (0, 0))
+            counters[address] = sent + neighbor.sent, received + neighbor.received
 
     def observe(self, counters: Mapping[int, tuple[int, int]], now: float) -> Observation:
         """Take the packets sent to and received from each neighbor so far."""
