@@ -21,10 +21,10 @@ PORT = 9
 READING_PAUSE_S = 0.5
 
 
-def with_metric(metric: str) -> pytest.MarkDecorator:
+def with_metric(metric: str, latency: str = "30ms") -> pytest.MarkDecorator:
     file = {
         "network": {"type": "gossip", "metric": metric},
-        "topology": {"shape": "mesh", "latency": "30ms"},
+        "topology": {"shape": "mesh", "latency": latency},
     }
     return pytest.mark.podwire(time="virtual", nodes=3, file=file, dns=False)
 
@@ -88,6 +88,20 @@ async def test_a_transfer_keeps_its_route(podwire_cluster: Cluster) -> None:
         async with transfer(cluster, address):
             await next_hops(cluster, address, 10)
             assert await next_hops(cluster, address, 20) == [direct]
+
+
+@with_metric("latency", latency="0ms")
+async def test_a_transfer_does_not_settle_on_a_much_longer_queue(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    address = await server_address(cluster)
+    async with (
+        cluster.impair("node-0", "node-2", rate="100kbit"),
+        cluster.impair("node-0", "node-1", rate="600kbit", delay="10ms"),
+    ):
+        await next_hops(cluster, address, 5)
+        async with transfer(cluster, address):
+            await next_hops(cluster, address, 10)
+            assert await next_hops(cluster, address, 15) == ["node-1"]
 
 
 @with_metric("latency")

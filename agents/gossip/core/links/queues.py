@@ -47,7 +47,7 @@ SUCCESSION_S: Final = 5.0
 RELAPSE_S: Final = 30.0
 RELAPSE_CHANGES: Final = 2
 # A queue's delay is rounded up to one of these penalties.  A shorter delay than the least is noise.
-PENALTIES_MS: Final = (64, 512, 4096)
+PENALTIES_MS: Final = (64, 512, 2048, 8192)
 MIN_QUEUE_MS: Final = 16
 # On a narrow link, a full-sized ping alone can cause a shorter queue than this.
 MIN_LONG_QUEUE_MS: Final = 250
