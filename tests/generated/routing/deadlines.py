@@ -123,6 +123,8 @@ class Deadlines:
             changed.update(graph.links())
         further = len(changed) + sum(len(change.nodes) for change in step.changes) - 1
         allowed = limits.ROUTE_CHANGES + min(max(further, 0), graph.size)
+        if Kind.FLAP in step.kinds:
+            allowed += limits.ROUTE_CHANGES * (limits.CHANGES_OF_A_FLAP - 1)
         varying = [
             link
             for link in graph.links()

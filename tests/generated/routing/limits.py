@@ -38,6 +38,8 @@ AVOIDABLE_LOSS = 0.2
 QUEUE_S = 2.0
 # How often the path of a flow may change for one change of the graph.
 ROUTE_CHANGES = 4
+# A link is known to flap only once it has failed, recovered and failed again.
+CHANGES_OF_A_FLAP = 3
 # A flow finds a link's queue only by moving to it, and then leaves again.
 ROUTE_CHANGES_EACH_VARYING_LINK = 2
 # A loss below AVOIDABLE_LOSS can look clean and lossy in turn, and move a path this often.
@@ -55,6 +57,8 @@ MIN_UNIFORM_DELIVERY = 0.98
 MAX_OVERHEAD = 1.1
 # To detect a death with loss, latency or a partition, where Lifeguard may get no confirmations.
 IMPAIRED_DETECTION_S = 90.0
+# A node without any neighbor has Lifeguard's worst health, and probes one member in this time.
+ISOLATED_PROBE_S = 8.0
 
 
 def recovery_s(graph: Graph) -> float:

@@ -65,10 +65,12 @@ class MemberChecks:
         is_mesh_death = len(victims) == 1 and len(step.changes) == 1 and not self._has_had_changes
         self._has_had_changes |= bool(step.changes)
         self._link_updates = self._network.link_updates if is_mesh_death else None
-        self._expect_detection(victims, is_mesh_death, is_split=len(components) > 1)
+        self._expect_detection(victims, is_mesh_death, [*map(set, components)])
 
-    def _expect_detection(self, victims: list[int], is_mesh_death: bool, *, is_split: bool) -> None:
-        graph, network = self._graph, self._network
+    def _expect_detection(
+        self, victims: list[int], is_mesh_death: bool, components: list[set[int]]
+    ) -> None:
+        graph, network, is_split = self._graph, self._network, len(components) > 1
         allowed_s = baseline.detection_bound_s(graph.size)
         if is_mesh_death:
             self._detection = "in a full mesh"
@@ -84,6 +86,9 @@ class MemberChecks:
             host = network.hosts[observer]
             if victim in host.known - host.failed:
                 start = max(network.now, host.started_at + limits.grace_s(graph.size))
+                if {observer} in components:
+                    # The victim may be the last member that it probes.
+                    start += limits.ISOLATED_PROBE_S * len(host.known - host.failed)
                 self._undetected[observer, victim] = start + allowed_s
 
     def on_failed(self, observer: int, node: int) -> None:

@@ -227,6 +227,9 @@ class RouteChecks:
                 watched.uptime += 1
 
     def _judge_uptimes(self) -> None:
+        if not self._uptime_checks:
+            # Another failure has ended the step early.
+            return
         worst = min(self._watched, key=lambda each: each.uptime)
         share = worst.uptime / self._uptime_checks
         self._result.samples["flapping links: the worst flow's loss, %"].append(100 - 100 * share)
