@@ -65,7 +65,8 @@ COPY etcd etcd
 ARG MYPYC_OPT_LEVEL
 RUN if [ "$PACKET_PATH" = compiled ]; then export HATCH_BUILD_HOOK_ENABLE_CUSTOM=1; fi \
  && tools/bin/python -m hatchling build -t wheel -d dist \
- && venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-index dist/*.whl
+ && venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-index dist/*.whl \
+ && venv/bin/python -P -m podwire.node_tools install venv
 
 # Copies of what compose.yaml mounts, for a clone that only its owner can read; see
 # podwire/compose_entrypoint.py.  A cluster file that may have a secret stays out of the image.
@@ -83,7 +84,8 @@ FROM ${BASE} AS unprivileged
 RUN python3 -m compileall -q -x '/(site-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
       "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
  && install -d -o 65534 -g 65534 -m 700 /var/lib/podwire /var/lib/etcd \
- && install -d -o 65534 -g 65534 /reports
+ && install -d -o 65534 -g 65534 /reports \
+ && echo '/opt/podwire/venv/bin/python -P -m podwire.node_tools greet' >>/etc/bash.bashrc
 ENV PATH=/opt/podwire/venv/bin:$PATH \
     PODWIRE_HOME=/var/lib/podwire \
     PODWIRE_HEALTH=/dev/shm/podwire-health \
@@ -94,6 +96,8 @@ USER 65534:65534
 FROM unprivileged AS runtime
 COPY --from=build /opt/podwire/venv /opt/podwire/venv
 COPY --from=copies /copies/runtime /opt/podwire/copies
+# In a node's container, ip, tcpdump and the like run on the node; see podwire/node_tools.py.
+ENV PATH=$PATH:/opt/podwire/venv/podwire-node-tools
 WORKDIR /var/lib/podwire
 ENTRYPOINT ["podwire"]
 

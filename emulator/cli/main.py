@@ -25,7 +25,7 @@ from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli import overview
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
 # The disk or the quota is full: the user must make room, so no traceback is shown.
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -97,9 +97,14 @@ def main(argv: list[str] | None = None, *, owns_process: bool = False) -> int:
 
     With ``owns_process``, nothing else runs in this process, so it may be tuned for a fast start.
     """
+    return exit_code_of(lambda: _run(sys.argv[1:] if argv is None else argv, owns_process))
+
+
+def exit_code_of(run: Callable[[], int]) -> int:
+    """Call the main function of a command, and turn its errors into messages and exit codes."""
     sys.stdout, sys.stderr = sys.stdout or _null_output(), sys.stderr or _null_output()
     try:
-        code = _run(sys.argv[1:] if argv is None else argv, owns_process)
+        code = run()
         sys.stdout.flush()
         return code
     except PodwireError as error:

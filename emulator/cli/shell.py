@@ -65,10 +65,15 @@ def run(args: argparse.Namespace) -> int:
     # sys.stdin is None if it was closed.
     if sys.stdin is None or not sys.stdin.isatty():
         return run_async(_script(path, args.style))
+    return run_on_terminal(path, ARGV, args.style)
+
+
+def run_on_terminal(path: str, argv: list[str], style: str) -> int:
+    """Run a command on the node with this control socket, and edit the lines that it reads."""
     import readline
 
     readline.set_auto_history(True)
-    return _Session(path, args.style).run()
+    return _Session(path, argv, style).run()
 
 
 async def _script(path: str, style: str) -> int:
@@ -81,14 +86,15 @@ class _WithdrawnError(Exception):
 
 
 class _Session:
-    """An interactive shell.
+    """An interactive shell, or another command on a terminal.
 
     The main thread edits lines with readline, which blocks; a second thread runs the event loop of
     the connection to the node.
     """
 
-    def __init__(self, path: str, style: str) -> None:
+    def __init__(self, path: str, argv: list[str], style: str) -> None:
         self._path = path
+        self._argv = argv
         self._style = style
         # Prompts of the shell, and texts to edit; the last item is the shell's exit code or the
         # error that ended the session.
@@ -235,7 +241,7 @@ class _Session:
         code = 0
         self._loop.add_reader(self._wakeup, self._signal_came)
         async with NodeClient(self._path) as client:
-            stream = client.exec(ARGV, feed(), style=self._style, prompts=True, edits=True)
+            stream = client.exec(self._argv, feed(), style=self._style, prompts=True, edits=True)
             async with contextlib.aclosing(stream):
                 async for item in stream:
                     if "prompt" in item:

@@ -28,6 +28,7 @@ from podwire.emulator.cluster.spec.node_addresses import NodeRequest, check_give
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.state.node_registry import NodeRegistry
 from podwire.emulator.net.addr import IP_MAX, is_multicast, parse_ip
+from podwire.node_tools import OwnNode, record_own_node
 
 if TYPE_CHECKING:
     import argparse
@@ -93,6 +94,7 @@ def run(args: argparse.Namespace) -> int:
                 # A container's name may be unknown at its new address.
                 switch.restart(() if args.name else (f"--name={name}",))
 
+            record_own_node(OwnNode(plan.spec.name, name))
             try:
                 await _serve(args, adoption, NodeRequest(name, ip, host), registry, env, restart)
             except (PodwireError, OSError, ExceptionGroup):
