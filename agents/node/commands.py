@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.eras import find_era
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.control import MAX_FEED_ITEMS
-from podwire.emulator.userland.shell.context import Pipe
+from podwire.emulator.userland.shell.context import PIPE_BYTES, Pipe
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -41,6 +41,32 @@ class _Output:
             data = bytes(self._buffer)
             self._buffer.clear()
             await self._queue.put({"fd": self._descriptor, "data": data})
+
+
+class _InputOnDemand(asyncio.StreamReader):
+    """Asks the caller for standard input when the command first reads it."""
+
+    def __init__(self, queue: asyncio.Queue[ExecOutput]) -> None:
+        super().__init__(limit=PIPE_BYTES)
+        self._queue = queue
+        self._has_asked = False
+
+    async def _ask(self) -> None:
+        if not self._has_asked:
+            await self._queue.put({"wants_input": True})
+            self._has_asked = True
+
+    async def read(self, n: int = -1) -> bytes:
+        await self._ask()
+        return await super().read(n)
+
+    async def readexactly(self, n: int) -> bytes:
+        await self._ask()
+        return await super().readexactly(n)
+
+    async def readuntil(self, separator: Any = b"\n") -> bytes:
+        await self._ask()
+        return await super().readuntil(separator)
 
 
 class _Editing:
@@ -80,7 +106,8 @@ class NodeCommands:
         tools = find_era(style, "style").tools if style else self._tools
         queue: asyncio.Queue[ExecOutput] = asyncio.Queue(MAX_PENDING_CHUNKS)
         out, err = _Output(queue, 1), _Output(queue, 2)
-        stdin = Pipe()
+        is_on_demand = call.param("input_on_demand", bool, default=False)
+        stdin = Pipe(_InputOnDemand(queue) if is_on_demand else None)
         context = self._make_context(stdout=out, stderr=err, stdin=stdin.reader, tools=tools)
         if call.param("prompts", bool, default=False):
             context.send_prompt = lambda text: queue.put({"prompt": text})

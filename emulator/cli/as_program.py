@@ -18,7 +18,7 @@ def run_as_program(cluster: str, node: str, argv: list[str]) -> int:
 
     async def run_with_pipes(path: str) -> int:
         async with NodeClient(path) as client:
-            return await run_on_node(client, argv, "", stdin=True)
+            return await run_on_node(client, argv, "", stdin=True, on_demand=True)
 
     def run() -> int:
         hint = "; it is still starting, and the log of this container shows what it waits for"

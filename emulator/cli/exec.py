@@ -66,21 +66,23 @@ async def _run(args: argparse.Namespace) -> int:
 
 
 async def run_on_node(
-    client: NodeClient, argv: list[str], style: str, *, stdin: bool = False
+    client: NodeClient, argv: list[str], style: str, *, stdin: bool = False, on_demand: bool = False
 ) -> int:
     """Run a command on the node, print its output, and return its exit code.
 
     Ctrl-C is sent to the command, as a terminal does.  Without ``stdin`` its standard input is
-    empty.
+    empty.  With ``on_demand``, a command that reads none leaves it to the next one.
     """
     loop = asyncio.get_running_loop()
     to_node: asyncio.Queue[ExecInput] = asyncio.Queue()
     free_chunks = threading.Semaphore(MAX_UNREAD_CHUNKS)
     # sys.stdin is None if it was closed.
-    if stdin and sys.stdin is not None:
-        _read_input(loop, to_node, free_chunks)
-    else:
+    is_unread = stdin and sys.stdin is not None
+    if not is_unread:
         to_node.put_nowait(NO_INPUT)
+    elif not on_demand:
+        is_unread = False
+        _read_input(loop, to_node, free_chunks)
 
     async def feed() -> AsyncIterator[ExecInput]:
         while True:
@@ -89,11 +91,15 @@ async def run_on_node(
     loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, INTERRUPT)
     code = 0
     try:
-        stream = client.exec(argv, feed(), style=style, edits=has_terminal() and not stdin)
+        edits = has_terminal() and not stdin
+        stream = client.exec(argv, feed(), style=style, edits=edits, input_on_demand=is_unread)
         async with contextlib.aclosing(stream):
             async for item in stream:
                 if "taken" in item:
                     free_chunks.release()
+                elif "wants_input" in item and is_unread:
+                    is_unread = False
+                    _read_input(loop, to_node, free_chunks)
                 elif "exit" in item:
                     code = item["exit"]
                 elif "edit" in item:

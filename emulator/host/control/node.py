@@ -102,6 +102,7 @@ class NodeClient(TypedClient):
         style: str = "",
         prompts: bool = False,
         edits: bool = False,
+        input_on_demand: bool = False,
         key: str = "",
         user: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
@@ -109,7 +110,8 @@ class NodeClient(TypedClient):
 
         ``style`` names the era whose output formats are used; the default is the cluster's.  With
         ``prompts`` and ``edits`` the caller handles shell prompts and editors.  Only the node's
-        sshd checks ``key`` and ``user``.
+        sshd checks ``key`` and ``user``.  With ``input_on_demand`` the node reports when the
+        command begins to read; nodes before 0.7.0 ignore it.
         """
         return self._stream(
             NodeMethod.EXEC,
@@ -118,6 +120,7 @@ class NodeClient(TypedClient):
             style=style or None,
             prompts=prompts,
             edits=edits,
+            input_on_demand=input_on_demand or None,
             key=key,
             user=user or None,
         )

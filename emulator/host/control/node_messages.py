@@ -85,6 +85,13 @@ class InputTaken(TypedDict):
 
 
 @final
+class InputWanted(TypedDict):
+    """The command has begun to read its input; sent only with ``input_on_demand``."""
+
+    wants_input: bool
+
+
+@final
 class Prompt(TypedDict):
     """A shell waits for a line."""
 
@@ -107,7 +114,7 @@ class Exit(TypedDict):
     exit: int
 
 
-ExecOutput = Output | InputTaken | Prompt | EditRequest | Exit
+ExecOutput = Output | InputTaken | InputWanted | Prompt | EditRequest | Exit
 
 
 class CaptureChunk(TypedDict):

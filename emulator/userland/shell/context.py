@@ -97,8 +97,8 @@ class _PausableTransport(asyncio.Transport):
 class Pipe:
     """A pipe between two commands; ``reader`` is its read end."""
 
-    def __init__(self) -> None:
-        self.reader = asyncio.StreamReader(limit=PIPE_BYTES)
+    def __init__(self, reader: asyncio.StreamReader | None = None) -> None:
+        self.reader = asyncio.StreamReader(limit=PIPE_BYTES) if reader is None else reader
         self._transport = _PausableTransport()
         self.reader.set_transport(self._transport)
         self._reader_closed = False
