@@ -35,6 +35,7 @@ from podwire.emulator.host.linux.program import (
     without_proxies,
 )
 from podwire.emulator.host.linux.program_output import Output
+from podwire.node_tools import hide_wrappers
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -356,6 +357,7 @@ def main() -> int:
     a signal stops the keeper, and the command.
     """
     home, pod, restarts, stop_marker, *argv = sys.argv[1:]
+    hide_wrappers()
     env = dict(os.environ)
     os.environ["PODWIRE_HOME"] = home
     try:
