@@ -160,6 +160,20 @@ def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) ->
     assert "/app" not in project.kubectl("get", "services,deployments", "-o", "name").out
 
 
+def test_the_container_of_a_node_acts_as_the_node(project: Project) -> None:
+    routes, capture, _shell, elsewhere = guide_commands("Run commands on a node")
+    assert " dev eth0 " in project.run(*routes).out
+    assert project.run(*elsewhere).out == project.compose("exec", "kube-1", "ip", "route").out
+    ping = "docker compose exec -d kube-1 ping -c 20 -i 0.5 kube-0"
+    project.run("sh", "-ec", f"{ping}; {' '.join(capture)}")
+    assert (project.directory / "kube-0.pcap").read_bytes().startswith(bytes.fromhex("d4c3b2a1"))
+    greeting = project.compose("exec", "kube-0", "bash", "-ic", "true").err
+    assert "podwire shell kube-0\n" in greeting
+    without_node = project.compose("exec", "ui", "ip", "route", check=False)
+    assert without_node.code == 127
+    assert "podwire exec NODE -- ip route" in without_node.err
+
+
 def test_the_logs_show_the_protocol_and_the_packets(project: Project) -> None:
     assert "lease taken:" in project.compose("logs", "etcd").out
     assert "kube-0.packet:" in project.compose("logs", "kube-0").out
@@ -321,6 +335,13 @@ def test_a_users_suite_leaves_the_containers_alone(project: Project) -> None:
     )
     assert "1 passed, 1 deselected in " in done.out
     assert starts() == before
+
+
+@pytest.mark.usefixtures("scaled")
+def test_a_scaled_container_acts_as_its_node(project: Project) -> None:
+    project.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", "node/node-2")
+    own = project.compose("exec", "--index=2", "node", "ip", "-brief", "address", "show", "eth0")
+    assert own.out == project.podwire("exec", "node-2", "--", *own.argv[5:]).out
 
 
 @pytest.mark.usefixtures("scaled")
