@@ -35,7 +35,7 @@ def main(argv: list[str] | None = None) -> int:
 
         keep_bytecode()
     from podwire.emulator.cli.main import main as run
-    from podwire.node_tools import hide_wrappers
+    from podwire.emulator.host.own_node import hide_wrappers
 
     hide_wrappers()
     arguments = sys.argv[1:] if argv is None else argv

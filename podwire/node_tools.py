@@ -4,20 +4,18 @@
     python3 -P -m podwire.node_tools run COMMAND...      what a wrapper executes
     python3 -P -m podwire.node_tools greet               what an interactive bash executes
 
-The image has the wrappers at the end of its PATH, so they shadow no program.  A node records its
-name next to the socket of the health check, which is private to its container.  Every subcommand
-imports this module, so it imports the rest of Podwire only when it needs it.
+The image has the wrappers at the end of its PATH, so they shadow no program.  Large imports come
+late, when Ctrl-C no longer prints a traceback.
 """
 
 from __future__ import annotations
 
-import contextlib
-import os
 import signal
 import sys
-from typing import Final, NamedTuple
+from typing import Final
 
-DIRECTORY: Final = "podwire-node-tools"
+from podwire.emulator.host.own_node import WRAPPERS, own_node
+
 # The packages of the shell's table that have the network commands.
 TOPICS: Final = ("dns", "http", "ip", "link", "net", "netfilter", "stats")
 # What the pod networks and the daemons add to that table once a node runs.
@@ -27,46 +25,6 @@ DAEMON_CLIENTS: Final = (
 )
 # As in a shell, when there is no such program.
 EXIT_NOT_FOUND: Final = 127
-
-
-class OwnNode(NamedTuple):
-    """The node that runs in this container."""
-
-    cluster: str
-    name: str
-
-
-def record_own_node(node: OwnNode) -> None:
-    """Tell the wrappers which node this process runs; outside a container, do nothing."""
-    if path := _record_path():
-        with open(path, "w") as file:
-            file.write(" ".join(node))
-
-
-def own_node() -> OwnNode | None:
-    """Return the node of this container; None if none has started."""
-    with contextlib.suppress(OSError, ValueError), open(_record_path()) as file:
-        cluster, name = file.read().split()
-        return OwnNode(cluster, name)
-    return None
-
-
-def _record_path() -> str:
-    from podwire.healthcheck import VARIABLE
-
-    health = os.environ.get(VARIABLE)
-    return f"{health}.node" if health else ""
-
-
-def hide_wrappers() -> None:
-    """Remove the wrappers from the PATH of this process and of the programs that it starts.
-
-    A real program has its own network namespace, which is not the one that a wrapper would change.
-    """
-    directories = os.get_exec_path()
-    kept = [each for each in directories if os.path.basename(each) != DIRECTORY]
-    if kept != directories:
-        os.environ["PATH"] = os.pathsep.join(kept)
 
 
 def command_names() -> list[str]:
@@ -79,11 +37,11 @@ def command_names() -> list[str]:
 
 
 def install(parent: str) -> None:
-    """Create ``DIRECTORY`` in ``parent``, with wrappers that use this interpreter."""
+    """Create ``WRAPPERS`` in ``parent``, with wrappers that use this interpreter."""
     import shlex
     from pathlib import Path
 
-    directory = Path(parent, DIRECTORY)
+    directory = Path(parent, WRAPPERS)
     directory.mkdir()
     for name in command_names():
         command = shlex.join((sys.executable, "-P", "-m", __spec__.name, "run", name))

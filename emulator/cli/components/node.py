@@ -27,8 +27,8 @@ from podwire.emulator.cli.components.show_option import add_show_option, shown_d
 from podwire.emulator.cluster.spec.node_addresses import NodeRequest, check_given_ip
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.state.node_registry import NodeRegistry
+from podwire.emulator.host.own_node import OwnNode, record_own_node
 from podwire.emulator.net.addr import IP_MAX, is_multicast, parse_ip
-from podwire.node_tools import OwnNode, record_own_node
 
 if TYPE_CHECKING:
     import argparse

@@ -35,7 +35,7 @@ from podwire.emulator.host.linux.program import (
     without_proxies,
 )
 from podwire.emulator.host.linux.program_output import Output
-from podwire.node_tools import hide_wrappers
+from podwire.emulator.host.own_node import hide_wrappers
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

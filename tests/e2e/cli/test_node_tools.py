@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from podwire import healthcheck, node_tools
+from podwire import healthcheck
+from podwire.emulator.host.own_node import WRAPPERS
 from tests.support.harness import COMMAND_TIMEOUT_S, Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.calico_e2e import cluster_file
@@ -38,7 +39,7 @@ class Containers:
 
     def __init__(self, podwire: Podwire) -> None:
         self.podwire = podwire
-        self.wrappers = podwire.home / node_tools.DIRECTORY
+        self.wrappers = podwire.home / WRAPPERS
         podwire.run([sys.executable, "-m", "podwire.node_tools", "install", str(podwire.home)])
 
     def health(self, container: str) -> dict[str, str]:
