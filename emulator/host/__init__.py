@@ -7,4 +7,5 @@
   (``linux/freezer.py``).  For root, containers run in two nested user namespaces, of which the
   inner one maps only unprivileged IDs (``linux/root_ids.py``).
 - ``oci/`` has the image store and the registry client.
+- ``own_node.py`` tells the commands in a container which node runs there.
 """
