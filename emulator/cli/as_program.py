@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 from podwire.emulator.base.commands import in_terminal
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.exec import run_on_node
 from podwire.emulator.cli.main import exit_code_of
 from podwire.emulator.cli.running_cluster import run_async
@@ -21,6 +23,7 @@ def run_as_program(cluster: str, node: str, argv: list[str]) -> int:
             return await run_on_node(client, argv, "", stdin=True, on_demand=True)
 
     def run() -> int:
+        _check_encoding(argv)
         hint = "; it is still starting, and the log of this container shows what it waits for"
         path = run_async(node_socket(cluster, node, hint=hint))
         # sys.stdin is None if it was closed.
@@ -30,3 +33,14 @@ def run_as_program(cluster: str, node: str, argv: list[str]) -> int:
 
     with in_terminal(cluster):
         return exit_code_of(run)
+
+
+def _check_encoding(argv: list[str]) -> None:
+    """Raise UsageError for an argument that the messages to a node cannot carry."""
+    for word in argv:
+        try:
+            word.encode()
+        except UnicodeEncodeError:
+            raise UsageError(
+                f"{argv[0]}: an argument is not valid UTF-8: {os.fsencode(word)!r}"
+            ) from None

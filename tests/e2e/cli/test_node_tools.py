@@ -109,6 +109,11 @@ def test_a_command_reads_its_input_and_arguments_stay_text(containers: Container
     assert f"/* {text} */".encode() in containers.run("a", "iptables", "-nL", "MINE")[1]
 
 
+def test_an_argument_that_is_not_text_is_rejected(containers: Containers) -> None:
+    found = containers.run("a", "ip", "link", "show", os.fsdecode(b"\xff"))
+    assert found == (2, b"", "podwire: ip: an argument is not valid UTF-8: b'\\xff'\n")
+
+
 def test_a_command_leaves_the_input_that_it_does_not_read(containers: Containers) -> None:
     script = b"ip -brief link show lo\necho next line\n"
     code, out, _ = containers.run("a", BASH, stdin=script)
