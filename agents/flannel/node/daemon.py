@@ -67,7 +67,8 @@ CONFIG_RETRY: Final = BackoffPolicy(0.05, CONFIG_RETRY_S)
 RENEW_RETRY_S: Final = 60.0
 # A short lease is retried sooner, so that this many attempts fit before it expires.
 MIN_RENEW_ATTEMPTS: Final = 4
-# Only the first renewal of a shorter lease is logged, because the others would fill the terminal.
+# The renewals of a shorter lease would fill the terminal.  Only one that follows a failure is
+# logged.
 SHORT_LEASE_S: Final = 600
 # flannel's --subnet-lease-renew-margin may be 1 to 1439 minutes.
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
@@ -188,7 +189,6 @@ class _Flanneld:
         self._lease: Lease
         self._attrs: LeaseAttrs
         self._rewritten: Lease | None = None
-        self._has_renewed = False
         self._families: list[FamilyBackend] = []
         self._lease_changed = asyncio.Event()
         self._node = kernel
@@ -450,6 +450,7 @@ class _Flanneld:
         margin_s = min(self._config.renew_margin_s, self._config.ttl_s / 2)
         retry_s = min(RENEW_RETRY_S, margin_s / MIN_RENEW_ATTEMPTS)
         pause = "1 min" if retry_s == RENEW_RETRY_S else f"{retry_s:g} s"
+        is_short, has_failed = self._config.ttl_s < SHORT_LEASE_S, False
         while True:
             self._lease_changed.clear()
             lease = self._lease
@@ -458,12 +459,15 @@ class _Flanneld:
                 await self._lease_changed.wait()
                 continue
             left_s = lease.expires_at - margin_s - self._env.clock.monotonic()
-            self._log.info("Waiting for %s to renew lease", format_duration(left_s, 1))
+            if left_s > 0 and not is_short:
+                self._log.info("Waiting for %s to renew lease", format_duration(left_s, 1))
             if await wait_for_event(self._lease_changed, max(left_s, 0)):
                 continue
             try:
-                await self._renew()
+                await self._renew(is_routine=is_short and not has_failed)
+                has_failed = False
             except (EtcdError, OSError) as error:
+                has_failed = True
                 self._log.error("Error renewing lease (trying again in %s): %s", pause, error)
                 if (left_s := lease.expires_at - self._env.clock.monotonic()) > 0:
                     self._log.info(
@@ -473,7 +477,7 @@ class _Flanneld:
                     )
                 await asyncio.sleep(retry_s)
 
-    async def _renew(self) -> None:
+    async def _renew(self, *, is_routine: bool) -> None:
         await self._env.gate.until_open()
         made = await self._registry.extend(self._lease, self._attrs)
         if made is None:
@@ -483,8 +487,7 @@ class _Flanneld:
         self._lease, self._rewritten = made, None
         assert made.expires_at is not None
         left_s = made.expires_at - self._env.clock.monotonic()
-        if self._has_renewed and round(left_s) < SHORT_LEASE_S:
+        if is_routine:
             return
-        self._has_renewed = True
         expires = datetime.datetime.fromtimestamp(self._env.clock.time() + left_s, datetime.UTC)
         self._log.info("Lease renewed, new expiration: %s", f"{expires:%Y-%m-%d %H:%M:%S %z UTC}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -210,7 +211,7 @@ def test_days_of_renewals_keeps_every_subnet(tmp_path: Path) -> None:
     run(main, tmp_path)
 
 
-def test_a_short_lease_survives_failed_renewals(
+def test_a_short_lease_survives_failed_renewals_and_logs_only_those_and_the_recovery(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     extend, failures = LeaseRegistry.extend, [EtcdError(Code.UNAVAILABLE, "away")] * 3
@@ -222,8 +223,10 @@ def test_a_short_lease_survives_failed_renewals(
 
     async def main(world: World, folder: Path) -> None:
         cluster = await cluster_of(world, folder, 1, ttl_s=4)
-        await asyncio.sleep(10)
+        await asyncio.sleep(20)
         assert not cluster.nodes["w1"].ended
+        logged = re.findall("Error renewing|Lease renewed|Waiting for", "".join(world.trace.lines))
+        assert logged == [*["Error renewing"] * 3, "Lease renewed"]
         await cluster.stop()
 
     monkeypatch.setattr(LeaseRegistry, "extend", fail_at_first)
