@@ -45,10 +45,6 @@ class Node:
         self.platform = platform
         self.kernel = boot(config, env, platform.mtu)
         self.uplink = Uplink(config, env, platform, self.kernel)
-        if "packets" in config.shows:
-            from podwire.agents.node.terminal.packet_log import PacketLog
-
-            PacketLog(config, env, self.uplink).tap_sockets()
         has_script = os.path.exists(config.root / BOOT_SCRIPT.lstrip("/"))
         self._boot_script = BootScript(env, self.shell) if has_script else None
         services_env = env if self._boot_script is None else self._boot_script.env
@@ -59,6 +55,10 @@ class Node:
         self._ssh = SshServer(commands, config.kubelet_token, env.log, login_of(config).user)
         handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)
         self._control = handlers.server(commands)
+        if "packets" in config.shows:
+            from podwire.agents.node.terminal.packet_log import PacketLog
+
+            PacketLog(config, env, self.uplink, handlers.samples).tap_sockets()
 
     async def run(self) -> None:
         """Start everything, and run until cancelled; see ``run_node``."""

@@ -47,6 +47,7 @@ class NodeMethod(StrEnum):
     PROBE_WATCH = auto()
     PROBE_WATCHED = auto()
     PROBE_PERIOD = auto()
+    PROBE_SAMPLES = auto()
     WALK = auto()
     WALK_ADDRESSES = auto()
     WALK_VIEWS = auto()

@@ -24,6 +24,7 @@ from podwire.emulator.diagnosis.core.probes.matrix import (
 )
 from podwire.emulator.diagnosis.gather import versions_of, why_api_is_down
 from podwire.emulator.diagnosis.node_release import check_release
+from podwire.emulator.diagnosis.samples import SampleMarker
 from podwire.emulator.diagnosis.targets import Targets
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -88,6 +89,7 @@ async def trace_matrix(
     machines = {machine["name"]: machine for machine in machines_of(status)}
     is_supervised = status["supervisor"] is not None
     slots = asyncio.Semaphore(MAX_PARALLEL)
+    marker = SampleMarker(status, transport)
 
     async def row(source: _Source) -> dict[str, str]:
         try:
@@ -98,7 +100,9 @@ async def trace_matrix(
                 await check_node(machine, transport, is_supervised=is_supervised)
                 async with NodeClient(machine["control"], transport) as client:
                     await check_release(client, machine.get("machine", ""), transport)
-                    return await _probe_row(client, source.ip, targets, timeout_s or TIMEOUT_S)
+                    return await _probe_row(
+                        client, marker, source.ip, targets, timeout_s or TIMEOUT_S
+                    )
         except OutdatedNodeError:
             raise
         except PodwireError as error:
@@ -160,13 +164,14 @@ def _within_limits(axes: _Axes) -> _Axes:
 
 
 async def _probe_row(
-    node: NodeClient, ip: str, targets: Sequence[Column], timeout_s: float
+    node: NodeClient, marker: SampleMarker, ip: str, targets: Sequence[Column], timeout_s: float
 ) -> dict[str, str]:
     """Probe all addresses of all targets concurrently, and return each target's verdict."""
     plans = []
     for target in targets:
         for address in target.addresses:
             plans.append(await node.probe_plan(ip, address, target.port))
+    await marker.mark(plans)
     results = map(result_of, await node.probe_all(plans, timeout_s))
     row = {}
     for target in targets:

@@ -24,6 +24,7 @@ from podwire.emulator.diagnosis.core.packets.causal_order import Offset, in_caus
 from podwire.emulator.diagnosis.core.packets.exchanges import is_dropped, probed, with_directions
 from podwire.emulator.diagnosis.core.probes.choices import RETRANSMITTED_S
 from podwire.emulator.diagnosis.node_release import check_release
+from podwire.emulator.diagnosis.samples import SampleMarker
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import describe_outage, outages_of
 from podwire.emulator.net.addr import format_ip, format_mac
@@ -49,10 +50,22 @@ MAX_RELAYS_TRACED_AHEAD: Final = 64
 
 
 class Sender:
-    """The connections to the machines that record steps; use it with ``async with``."""
+    """The connections to the machines that record steps; use it with ``async with``.
 
-    def __init__(self, status: ClusterStatus, transport: Connector, client: Client) -> None:
+    Terminals omit its probes as samples, except for the first connection if it ``shows_first``.
+    """
+
+    def __init__(
+        self,
+        status: ClusterStatus,
+        transport: Connector,
+        client: Client,
+        *,
+        shows_first: bool = False,
+    ) -> None:
         self.client = client
+        self.marker = SampleMarker(status, transport)
+        self._shows_next = shows_first
         self._machines = {machine["name"]: machine for machine in machines_of(status)}
         topology = Topology.from_json(status.get("topology") or Topology().to_json())
         self._topology = topology
@@ -100,6 +113,7 @@ class Sender:
         """Return a sender that shares these connections; they must include the client's machine."""
         other = copy.copy(self)
         other.client = client
+        other._shows_next = False
         return other
 
     async def include(self, names: Iterable[str]) -> bool:
@@ -135,7 +149,12 @@ class Sender:
             self.silent[name] = str(error)
 
     async def plan(self, address: str, port: int, udp: bool, question: str = "") -> PlannedProbe:
-        """Prepare a probe from the client."""
+        """Prepare a sample from the client."""
+        plan = await self._plan(address, port, udp, question)
+        await self.marker.mark([plan])
+        return plan
+
+    async def _plan(self, address: str, port: int, udp: bool, question: str) -> PlannedProbe:
         source = self.client.of_version(version_of(address)).ip or self.client.ip
         return await self.source.probe_plan(source, address, port, udp, question)
 
@@ -156,8 +175,13 @@ class Sender:
         """
         shares_steps = are_alike and not udp
         while True:
-            planning = [self.plan(address, port, udp, question) for address, port in servers]
+            planning = [self._plan(address, port, udp, question) for address, port in servers]
             plans = await asyncio.gather(*planning)
+            if self._shows_next and purpose == "connect":
+                self._shows_next = False
+                await self.marker.mark(plans[1:])
+            else:
+                await self.marker.mark(plans)
             recorded = plans[:1] if shares_steps else plans
             send_all = partial(self.source.probe_all, plans, timeout_s)
             outcomes, steps = await self.record(recorded, timeout_s, send_all)

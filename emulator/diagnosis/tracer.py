@@ -119,7 +119,7 @@ async def trace(
     reached = {client.node}
     if client.ip:
         options = _options(injector, status, timeout_s, insecure)
-        async with Sender(status, transport, client) as sender:
+        async with Sender(status, transport, client, shows_first=True) as sender:
             prober = Prober(sender, targets, options)
             probed = await _probe(prober, wanted)
             if not version and (lookup := probed.attempt.lookup):

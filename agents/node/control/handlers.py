@@ -75,6 +75,7 @@ class Handlers:
         self._crash_node = crash
         self._full_tables = FullTables(kernel, env.log)
         self._tracer = Tracer(kernel, env, services)
+        self.samples = self._tracer.samples
         self._drop_log = DropLog(kernel, env.clock.time, self._tracer.periods.last_end)
         self._walks: Walks | None = None
         self._sockets: PodSockets | None = None

@@ -17,6 +17,7 @@ from podwire.emulator.net.udp.tapped_socket import TappedSocket
 from podwire.emulator.net.udp.underlay import UnderlayDriver
 
 if TYPE_CHECKING:
+    from podwire.agents.node.core.probe_samples import ProbeSamples
     from podwire.agents.node.terminal.core.headers import Header, Headers
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network.node_config import NodeConfig
@@ -28,12 +29,14 @@ if TYPE_CHECKING:
 class PacketLog:
     """The output of ``podwire node --show packets``."""
 
-    def __init__(self, config: NodeConfig, env: RoleEnv, uplink: Uplink) -> None:
+    def __init__(
+        self, config: NodeConfig, env: RoleEnv, uplink: Uplink, samples: ProbeSamples
+    ) -> None:
         self._config = config
         self._clock = env.clock
         self._uplink = uplink
         self._node_networks = [each for each in (config.site, config.site6) if each is not None]
-        self._flows = FlowTable()
+        self._flows = FlowTable(samples)
         self._log = LimitedLog(env.log.getChild("packet"), "flow")
 
     def tap_sockets(self) -> None:

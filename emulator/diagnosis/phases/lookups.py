@@ -55,6 +55,7 @@ class Lookups(Phase):
                 target.name,
                 hosts_only=hosts_only,
                 version=self.targets.version,
+                ids=await self.sender.marker.mark_lookup(target.name),
                 timeout_s=timeout_s,
             )
 

@@ -313,8 +313,9 @@ class NodeClient(TypedClient):
         hosts_only: bool,
         timeout_s: float,
         version: int = 4,
+        ids: Sequence[bytes] = (),
     ) -> LookupOutcome | None:
-        """Resolve a name as a pod's programs do.
+        """Resolve a name as a pod's programs do; ``ids`` are those of the A and AAAA queries.
 
         Returns None if no container has started, or if ``hosts_only`` finds nothing.
         """
@@ -324,6 +325,7 @@ class NodeClient(TypedClient):
             pod=pod,
             name=name,
             hosts_only=hosts_only,
+            ids=list(ids),
             version=version,
             timeout_s=float(timeout_s),
         )
@@ -403,6 +405,10 @@ class NodeClient(TypedClient):
     async def probe_period(self, duration_s: float) -> None:
         """Report that the traffic of the last seconds was a test, so its drops are no outage."""
         await self._call_recent(NodeMethod.PROBE_PERIOD, duration_s=float(duration_s))
+
+    async def probe_samples(self, probes: Sequence[PlannedProbe]) -> None:
+        """Mark probes as samples, which the node's terminal does not show."""
+        await self._call_recent(NodeMethod.PROBE_SAMPLES, probes=list(probes))
 
     async def walk(
         self, walk: int, turns: Sequence[Turn], *, records: bool, without: ChangeKey | None = None

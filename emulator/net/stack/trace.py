@@ -15,7 +15,7 @@ from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipv4, sleeve, tcp, u
 from podwire.emulator.net.wire.dissection.lines import describe_packet
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from podwire.emulator.net.stack.ip.family import Family
     from podwire.emulator.net.stack.kernel import Kernel
@@ -205,6 +205,12 @@ class TraceFilter(NamedTuple):
                 and (icmpv4.ident_of(body, 0) == self.ident or has_token)
             )
         return self.token in body[udp.HEADER_LEN :]
+
+
+def matches_any(filters: Iterable[TraceFilter], data: bytes) -> bool:
+    """Return whether one of the filters matches a packet, which is parsed only once."""
+    payloads = list(_payloads(data))
+    return any(each.is_probe(payload) for each in filters for payload in payloads)
 
 
 _describe: Final = lru_cache(MAX_DESCRIPTIONS)(describe_packet)

@@ -72,6 +72,25 @@ class Presenter:
             raise
 
 
+def check_that_a_trace_is_one_connection(presenter: Presenter) -> None:
+    """The probes of the matrix are omitted too, unlike the user's ping that follows them."""
+    placement = shlex.quote('{"spec": {"nodeName": "node-1"}}')
+    presenter.type("shell", f"podwire kubectl run c --image=nginx --overrides={placement}")
+    presenter.type("shell", "podwire kubectl wait --for=condition=Ready pod/c")
+    address = presenter.podwire.run(
+        ["podwire", "kubectl", "get", "pod", "web", "-o", "jsonpath={.status.podIP}"]
+    ).out
+    presenter.type(
+        "shell",
+        f"podwire trace c {address}:80 && podwire trace --matrix && "
+        f"podwire exec node-1 -- ping -c 1 {address}",
+    )
+    presenter.expect("node-1.packet: to node-0: … ICMP echo request")
+    new = presenter.screen("node-1")[presenter.earlier["node-1"] :]
+    flows = re.findall(r"packet: (?:to|from) \S+ \S+ > \S+ (\w+)", new)
+    assert flows == ["TCP", "ICMP"]
+
+
 @pytest.mark.parametrize("heading", ["flannel", "Calico", "Gossip"])
 def test_the_terminals_print_what_the_script_shows(heading: str, home: Path) -> None:
     podwire = Podwire(home, name_with_free_block("terminals"))
@@ -82,6 +101,8 @@ def test_the_terminals_print_what_the_script_shows(heading: str, home: Path) -> 
                 presenter.type(*typed.groups())
             else:
                 presenter.expect(line)
+        if heading == "flannel":
+            check_that_a_trace_is_one_connection(presenter)
         assert "/registry" not in presenter.screen("etcd")
         without_options = presenter.screen("node-1" if heading == "Calico" else "node-0")
         assert not re.search(r"\.(packet|probe):", without_options)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import dns.rcode
 
+from podwire.agents.node.control.probing.marked_client import MarkedClient
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.http_head import split_message
@@ -52,9 +53,12 @@ def from_hosts(resolver: Resolver, name: str, version: int) -> list[str]:
 
 
 async def look_up(
-    resolver: Resolver, name: str, timeout_s: float, version: int = 4
+    resolver: Resolver, name: str, timeout_s: float, version: int = 4, ids: Sequence[bytes] = ()
 ) -> LookupOutcome:
-    """Resolve a name; a query that no server answers ends the search."""
+    """Resolve a name; a query that no server answers ends the search.
+
+    The ``ids``, if given, are those of the queries for IPv4 and IPv6 addresses.
+    """
     config = parse_resolv_conf(resolver.resolv_conf())
     outcome: LookupOutcome = {
         "source": "hosts",
@@ -73,7 +77,8 @@ async def look_up(
     clock = asyncio.get_running_loop().time
     began, silences, tcp_error = clock(), 0, ""
     resolution = addresses(name, config, resolver.libc, resolver.rng)
-    client = StubClient(resolver.network, is_probe=True)
+    network = resolver.network
+    client = MarkedClient(network, ids) if ids else StubClient(network, is_probe=True)
     try:
         async with asyncio.timeout(timeout_s):
             step = next(resolution)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from podwire.agents.node.control.probing import probes
 from podwire.agents.node.control.probing.probes import Probe
 from podwire.agents.node.core.probe_periods import ProbePeriods
+from podwire.agents.node.core.probe_samples import ProbeSamples
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import parse_address
@@ -78,6 +79,7 @@ class Tracer:
         self._traces: dict[_Key, TraceBuffer] = {}
         self._watches: dict[_Key, ServerWatch] = {}
         self.periods = ProbePeriods(env.clock.time)
+        self.samples = ProbeSamples()
         self._path_mtus: dict[_Key, ProbeMtus] = {}
         self._leases: dict[_Key, tuple[asyncio.TimerHandle, Callable[[], None]]] = {}
 
@@ -101,11 +103,17 @@ class Tracer:
             NodeMethod.PROBE_WATCH: self.probe_watch,
             NodeMethod.PROBE_WATCHED: self.probe_watched,
             NodeMethod.PROBE_PERIOD: self.probe_period,
+            NodeMethod.PROBE_SAMPLES: self.probe_samples,
         }
 
     async def probe_period(self, call: Call) -> None:
         """Serve ``NodeClient.probe_period``."""
         self.periods.add(call.param("duration_s", float))
+
+    async def probe_samples(self, call: Call) -> None:
+        """Serve ``NodeClient.probe_samples``."""
+        filters = [_parse(each).filter() for each in call.param("probes", list)]
+        self.samples.mark(filters, self._env.clock.monotonic())
 
     # Traces
 
@@ -267,7 +275,8 @@ class Tracer:
         if kubelet and worker and (resolver := pod_resolver(worker, kubelet.config, self._env.rng)):
             name, version = call.param("name", str), call.param("version", int, 4)
             if not call.param("hosts_only", bool) or from_hosts(resolver, name, version):
-                return await look_up(resolver, name, call.param("timeout_s", float), version)
+                timeout_s, ids = call.param("timeout_s", float), call.param("ids", list, [])
+                return await look_up(resolver, name, timeout_s, version, ids)
         return None
 
     @_counts_as_probing

@@ -36,6 +36,8 @@ class Header(NamedTuple):
     echo_id: int = 0
     # The ports of the packet that an ICMP error is about.
     quoted_ports: tuple[int, ...] = ()
+    # The whole IP packet.
+    data: bytes = b""
 
     def __str__(self) -> str:
         source = _endpoint(self.source, self.source_port)
@@ -71,7 +73,7 @@ def _innermost(packet: Layer, outer: Headers) -> Iterator[Headers]:
         for inner in packet.tunneled():
             yield from _innermost(inner, (header._replace(summary=name), *outer))
     elif not upper.error:
-        yield (header, *outer)
+        yield (header._replace(data=packet.data), *outer)
 
 
 def _header(packet: Layer) -> Header:

@@ -8,6 +8,7 @@ import logging
 import pytest
 
 import podwire
+from podwire.agents.node.core.probe_samples import ProbeSamples
 from podwire.agents.node.terminal.core import flows
 from podwire.agents.node.terminal.core.headers import ENCRYPTED_SLEEVE, Header
 from podwire.agents.node.terminal.core.lasting_facts import LastingFacts
@@ -54,7 +55,7 @@ def test_a_fact_begins_and_ends_only_when_two_readings_agree():
 
 
 def test_a_flow_includes_its_replies_and_is_new_with_another_peer_or_after_a_silence():
-    table = flows.FlowTable()
+    table = flows.FlowTable(ProbeSamples())
     assert table.begins_flow(request(1), "b", 0)
     assert not table.begins_flow(Header(NODE, POD, 6, "TCP", 80, 1), "b", 1)
     assert table.begins_flow(request(1), "c", 1)
@@ -63,7 +64,7 @@ def test_a_flow_includes_its_replies_and_is_new_with_another_peer_or_after_a_sil
 
 
 def test_a_full_table_forgets_the_flow_that_was_silent_longest():
-    table = flows.FlowTable()
+    table = flows.FlowTable(ProbeSamples())
     assert all(table.begins_flow(request(port), "b", 0) for port in range(flows.MAX_FLOWS))
     assert not table.begins_flow(request(0), "b", 1)
     assert table.begins_flow(request(flows.MAX_FLOWS), "b", 1)
