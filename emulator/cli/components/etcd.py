@@ -123,6 +123,8 @@ async def _serve(options: Options, is_open: bool, command_line: list[str], env: 
 
 def _direct_log(options: Options) -> None:
     """Set up logging according to --log-outputs and --log-level."""
+    from podwire.emulator.cluster.supervisor.process import stream_handler
+
     root = logging.getLogger()
     root.setLevel(_LEVELS[options.log_level])
     first, *others = root.handlers
@@ -133,9 +135,7 @@ def _direct_log(options: Options) -> None:
             continue
         try:
             handler: logging.Handler = (
-                logging.StreamHandler(sys.stdout)
-                if output == "stdout"
-                else logging.FileHandler(output)
+                stream_handler(sys.stdout) if output == "stdout" else logging.FileHandler(output)
             )
         except OSError as error:
             raise UsageError(f"--log-outputs: {output}: {error.strerror}") from None

@@ -1,7 +1,7 @@
 """podwire demo --tmux: runs each component of a cluster in a tmux pane, next to a shell.
 
-Above the shell is a grid of two columns.  Its first cell has etcd and the control plane, and each
-other cell a node.  They show abridged logs (``demo_pane_filter.py``); window 1 has complete ones.
+The panes (``demo_pane_layout.py``) show abridged logs (``demo_pane_filter.py``); window 1 has
+complete ones.
 
 The session has a private tmux server, which reads no configuration file and shares nothing with the
 user's sessions.  Run as a program, this module waits until that server exits, and then cleans up.
@@ -31,7 +31,7 @@ from podwire.emulator.base.installation import podwire_command, python_command
 from podwire.emulator.cli.components import show_option
 from podwire.emulator.cli.components.launch import PANE_VARIABLE
 from podwire.emulator.cli.env import client_environment
-from podwire.emulator.cli.lifecycle import demo_pane_filter
+from podwire.emulator.cli.lifecycle import demo_pane_filter, demo_pane_layout
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -60,12 +60,12 @@ END_NOTICE_S: Final = 5.0
 POLL_S: Final = 0.1
 # After a failed start, the rows of each pane that hold a wrapped error and the prompt.
 LAST_ROWS: Final = 5
-# Columns and lines of a session that starts without a terminal.
-DEFAULT_SIZE: Final = os.terminal_size((160, 45))
-# tmux cannot create all panes in a smaller window.  It shrinks them when a terminal attaches.
-MIN_SIZE: Final = os.terminal_size((80, 36))
-# The shell's share of the window's height.  It has the full width, for the lines of a trace.
-SHELL_HEIGHT: Final = 0.3
+# Columns and lines of the windows until a terminal attaches.
+DEFAULT_SIZE: Final = os.terminal_size((160, 44))
+# In tmux's status line, where it stays visible in a small terminal.
+KEYS: Final = "Ctrl-b z: zoom, Ctrl-b n: complete logs"
+# Holds the shell command that arranges the panes, which tmux's own quoting could not keep intact.
+ARRANGE_VARIABLE: Final = "_PODWIRE_DEMO_ARRANGE"
 # Files in the session's temporary directory; the second appears when a component exits.
 SOCKET: Final = "tmux"
 EXITED: Final = "exited"
@@ -146,13 +146,13 @@ def run_session(
     print(f"starting cluster {name!r} in tmux", flush=True)
     try:
         (scratch / "cluster.yaml").write_text(text)
-        size = _window_size(detach=detach)
-        logs = _open_log_window(tmux, name, size)
+        logs = _open_log_window(tmux, name)
         cleaner = _start_cleaner(plan, scratch)
-        panes = _add_components(tmux, plan, scratch, logs, size)
+        panes = _add_components(tmux, plan, scratch, logs)
         status = _wait_until_up(plan, scratch, tmux, [*panes.values()])
         is_slow = bool(spec.network.expiry_field) and expiry is None
-        _add_shell(tmux, status, size, _suggestions(status, expires_slowly=is_slow))
+        _add_shell(tmux, status, _suggestions(status, expires_slowly=is_slow))
+        _keep_arranged(tmux, nodes)
     except BaseException:
         tmux.run("kill-server", check=False)
         if cleaner is None:
@@ -205,16 +205,9 @@ def _make_scratch() -> Path:
         raise UsageError(f"cannot create a directory in {base}: {error.strerror}") from None
 
 
-def _window_size(*, detach: bool) -> os.terminal_size:
-    """Return the window's size from the start, because wrapped lines do not follow a change."""
-    columns, lines = DEFAULT_SIZE if detach else os.get_terminal_size()
-    # tmux's status line takes one row.
-    return os.terminal_size((max(columns, MIN_SIZE.columns), max(lines, MIN_SIZE.lines) - 1))
-
-
-def _open_log_window(tmux: Tmux, name: str, size: os.terminal_size) -> str:
+def _open_log_window(tmux: Tmux, name: str) -> str:
     """Start the session with window 1, for the complete logs; return the path of its terminal."""
-    dimensions = ("-x", str(size.columns), "-y", str(size.lines))
+    dimensions = ("-x", str(DEFAULT_SIZE.columns), "-y", str(DEFAULT_SIZE.lines))
     pane = tmux.add_pane(
         ["new-session", "-d", "-s", name, "-n", "logs", *dimensions], "logs", _LOGS
     )
@@ -222,29 +215,15 @@ def _open_log_window(tmux: Tmux, name: str, size: os.terminal_size) -> str:
     return tmux.run("display-message", "-p", "-t", pane, "#{pane_tty}")
 
 
-def _add_components(
-    tmux: Tmux, plan: ClusterPlan, scratch: Path, logs: str, size: os.terminal_size
-) -> dict[str, str]:
+def _add_components(tmux: Tmux, plan: ClusterPlan, scratch: Path, logs: str) -> dict[str, str]:
     """Start the components in window 0; return the IDs of their panes by title."""
-    components = _components(plan, scratch)
     panes: dict[str, str] = {}
-
-    def add(title: str, *how: str) -> None:
+    for title, arguments in _components(plan, scratch).items():
+        how = ["split-window"] if panes else ["new-window", "-t", ":0", "-n", plan.spec.name]
         output_filter = python_command("-m", demo_pane_filter.__name__, title, logs)
         options = (str(scratch / EXITED), shlex.join(output_filter))
-        command = podwire_command(*components[title])
-        panes[title] = tmux.add_pane([*how], title, _COMPONENT, *options, *command)
-
-    cells = ["etcd", *(node.spec.name for node in plan.nodes)]
-    left, right = cells[::2], cells[1::2]
-    add("etcd", "new-window", "-t", ":0", "-n", plan.spec.name)
-    # A split gives the new pane the lines of all that follow it, less one for its title.
-    for row, title in enumerate(left[1:], 1):
-        lines = size.lines * (len(left) - row) // len(left) - 1
-        add(title, "split-window", "-v", "-l", str(lines))
-    for neighbor, title in zip(left, right, strict=False):
-        add(title, "split-window", "-h", "-t", panes[neighbor])
-    add("controlplane", "split-window", "-v", "-t", panes["etcd"])
+        panes[title] = tmux.add_pane(how, title, _COMPONENT, *options, *podwire_command(*arguments))
+        tmux.run("select-layout", "tiled")  # makes room for the next pane
     return panes
 
 
@@ -279,7 +258,7 @@ def _wait_until_up(plan: ClusterPlan, scratch: Path, tmux: Tmux, panes: list[str
     )
 
 
-def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size, greeting: str) -> None:
+def _add_shell(tmux: Tmux, status: ClusterStatus, greeting: str) -> None:
     variables = client_environment(status, os.environ)
     # Where this installation has the command ``podwire``.
     variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
@@ -292,8 +271,21 @@ def _add_shell(tmux: Tmux, status: ClusterStatus, size: os.terminal_size, greeti
     tmux.run("set-option", "-g", "mouse", "on")
     tmux.run("set-option", "-g", "pane-border-status", "top")
     tmux.run("set-option", "-g", "pane-border-format", " #{@title} ")
-    how = ["split-window", "-f", "-v", "-l", str(round(size.lines * SHELL_HEIGHT))]
-    tmux.add_pane(how, "shell", 'exec env "$@"', *assignments, *shell)
+    tmux.run("set-option", "-g", "status-right", KEYS)
+    tmux.add_pane(["split-window", "-f", "-v"], "shell", 'exec env "$@"', *assignments, *shell)
+
+
+def _keep_arranged(tmux: Tmux, nodes: int) -> None:
+    """Arrange the panes now, and whenever the window gets another size."""
+    demo_pane_layout.arrange(nodes, tmux.command)
+    program = python_command("-m", demo_pane_layout.__name__, str(nodes), *tmux.command)
+    tmux.run("set-environment", "-g", ARRANGE_VARIABLE, shlex.join(program))
+    action = f"""run-shell 'eval "${ARRANGE_VARIABLE}"'"""
+    try:
+        tmux.run("set-hook", "-g", "window-resized", action)
+    except PodwireError:  # tmux before 3.3
+        for hook in ("client-attached", "client-resized"):
+            tmux.run("set-hook", "-g", hook, action)
 
 
 def _suggestions(status: ClusterStatus, *, expires_slowly: bool) -> str:
@@ -309,10 +301,11 @@ def _suggestions(status: ClusterStatus, *, expires_slowly: bool) -> str:
         f"podwire poweroff {option} {last}",
         f"podwire heal {option}",
     )
-    keys = "Ctrl-b z zooms a pane. Ctrl-b n switches to the complete logs and back."
+    intro = "Try these commands; 'exit' removes the cluster."
     if expires_slowly:
-        keys += "\nTo see a silent node's routes expire soon, start the demo with --expiry 10s."
-    return "\n  ".join((f"{keys}\nTry these commands; 'exit' removes the cluster.", *commands))
+        hint = "To see a silent node's routes expire soon, start the demo with --expiry 10s."
+        intro = f"{hint}\n{intro}"
+    return "\n  ".join((intro, *commands))
 
 
 def _start_cleaner(plan: ClusterPlan, scratch: Path) -> subprocess.Popen[bytes]:

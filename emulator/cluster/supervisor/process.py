@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import os
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.cpython.memory import use_small_tls_buffers
@@ -19,6 +20,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.notices import Notices, format_time
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
+from podwire.emulator.base.text.event_colors import allows_color, colored
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.traceback_log import collect_tracebacks
 from podwire.emulator.cluster.state.log_file import LogFile
@@ -48,12 +50,25 @@ class _TerminalFormat(logging.Formatter):
         return printable(super().formatMessage(record), keep=keep)
 
 
+class _ColorHandler(logging.StreamHandler[TextIO]):
+    """Adds color to a formatted line, in which the formatter has escaped control characters."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return colored(super().format(record), record.message)
+
+
+def stream_handler(stream: TextIO | None) -> logging.Handler:
+    """Return a handler for stdout or stderr, which colors events if that is a terminal."""
+    has_color = stream is not None and stream.isatty() and allows_color(os.environ)
+    return _ColorHandler(stream) if has_color else logging.StreamHandler(stream)
+
+
 def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
     """Log to a file of limited size, or to stderr without ``path``, in a format like klog's.
 
     Returns the component's logger.
     """
-    handler = logging.StreamHandler(sys.stderr) if path is None else LogFile(path)
+    handler = stream_handler(sys.stderr) if path is None else LogFile(path)
     handler.setFormatter(LOG_FORMAT if path else _TerminalFormat(_LINE_FORMAT, _TIME_FORMAT))
     handler.addFilter(_shorten_http_errors)
     root = logging.getLogger()

@@ -45,13 +45,26 @@ def check_the_pane_of_a_node(podwire: Podwire, tmux: list[str]) -> None:
     wait_for("it is ready again", lambda: text(node).count("ready: node node-0") == 2)
 
 
+def check_a_small_terminal(podwire: Podwire, tmux: list[str]) -> None:
+    """The panes are arranged and wrapped again, and etcd's shows both claims in green."""
+    etcd = [*tmux, "capture-pane", "-p", "-e", "-t", ":0.0"]
+    podwire.run([*tmux, "resize-window", "-t", ":0", "-x", "80", "-y", "23"])
+    claim = r"block claimed: \S+ by\S*\n\S*    node-\d"
+    wait_for("the claims", lambda: len(re.findall(claim, podwire.run(etcd).out)) == 2)
+    assert "\x1b[32mblock claimed" in podwire.run(etcd).out
+    sizes = [*tmux, "list-panes", "-t", ":0", "-F", "#{pane_height}"]
+    wait_for("the layout", lambda: podwire.run(sizes).out.split() == ["6", "6", "6", "6", "8"])
+    podwire.run([*tmux, "resize-window", "-t", ":0", "-x", "160", "-y", "44"])
+    wait_for("the first layout", lambda: podwire.run(sizes).out.split()[-1] == "13")
+
+
 def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_path: Path) -> None:
     odd = home / "a $b '#S;"
     odd.mkdir()
     podwire = Podwire(odd, name_with_free_block("t"))
     hide_kubectl(podwire, tmp_path, "tmux", "env")
     podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
-    podwire.env["PODWIRE_CLUSTER"] = "outer"
+    podwire.env |= {"PODWIRE_CLUSTER": "outer", "NO_COLOR": ""}
     (step,) = read_section("terminals", "All terminals in one window").steps
     options = ("--name", podwire.name, "--detach", "--expiry", "90s")
     out = podwire.run([*shlex.split(step.commands[0]), *options]).out
@@ -61,6 +74,7 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         assert titles == ["etcd", "controlplane", "node-0", "node-1", "shell"]
         status = podwire.status()
         assert (status["up"], status["network"]) == (True, "calico")
+        check_a_small_terminal(podwire, tmux)
         check_the_pane_of_a_node(podwire, tmux)
         podwire.run([*tmux, "send-keys", 'test -f "$KUBECONFIG" && echo found-$((1 + 1))', "Enter"])
         screen = [*tmux, "capture-pane", "-p", "-J"]

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import logging
 import random
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -15,6 +17,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_events import describe_change
 from podwire.emulator.cli.components.show_option import shown_details
 from podwire.emulator.cli.lifecycle.demo_pane_filter import pane_rows
+from podwire.emulator.cli.lifecycle.demo_pane_layout import LEGIBLE_HEIGHT, band_heights, layout
+from podwire.emulator.cli.lifecycle.demo_panes import MAX_NODES
 from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.client import EtcdClient
@@ -95,6 +99,7 @@ def test_a_peers_name_cannot_control_the_terminal(capsys, caplog, monkeypatch):
         ("I a.b.protocol: joins", 88, ["12:00:01 protocol: joins"]),
         ("I a.b.bird: ready: listening", 79, []),
         ("I a.b.kubelet: pod started", 79, []),
+        ("I a.b: lease renewed: 10.2.5.0/24", 79, []),
         ("W a.b.kubelet: no disk", 79, ["W kubelet: no disk"]),
         ("I a.b: member alive: node-12", 20, ["member alive:", "    node-12"]),
     ],
@@ -108,3 +113,36 @@ def test_only_the_first_renewal_of_a_short_lease_is_shown(ttl_s, shown):
     key = b"/coreos.com/network/subnets/10.2.5.0-24"
     changes = [SimpleNamespace(key=key, value=b"{}", version=each) for each in (1, 2, 3)]
     assert [each.version for each in changes if describe_change(each, ttl_s)] == shown
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "no_color", "message", "start", "end"),
+    [
+        (True, "", "route added", "\x1b[32m", "\x1b[0m"),
+        (True, "", "BGP session down", "\x1b[31m", "\x1b[0m"),
+        (True, "", "pod started", "", ""),
+        (True, "1", "route added", "", ""),
+        (False, "", "route added", "", ""),
+    ],
+)
+def test_events_have_color_only_on_a_terminal(
+    is_terminal, no_color, message, start, end, caplog, monkeypatch
+):
+    stream = io.StringIO()
+    stream.isatty = lambda: is_terminal
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    monkeypatch.setattr(sys, "stderr", stream)
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("NO_COLOR", no_color)
+    set_up_log("a").info("%s: %s", message, "\x1b[2J")
+    time, rest = stream.getvalue().split(" ", 1)
+    assert (time[: -len("12:00:01.234")], rest) == (start, f"I a: {message}: \\x1b[2J{end}\n")
+
+
+@pytest.mark.parametrize("nodes", range(1, MAX_NODES + 1))
+def test_every_pane_is_legible_from_24_lines_on(nodes):
+    for lines in range(23, 100):  # tmux's status line takes one
+        heights = band_heights(nodes, lines)
+        assert (sum(heights), min(heights) >= LEGIBLE_HEIGHT) == (lines, True)
+    assert layout(nodes, 80, 5) is None
