@@ -19,6 +19,7 @@ from podwire.emulator.host.control.transport import UNIX_SOCKETS
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 
+    from podwire.emulator.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
@@ -108,6 +109,10 @@ class LiveMap:
                 # The first poll cannot confirm a finding that may be transient.
                 await anext(observations)
             return (await anext(observations)).snapshot
+
+    def newest_evidence(self) -> Evidence | None:
+        """Return the result of the last poll, without causing one; None without viewers."""
+        return None if self._newest is None else self._newest.snapshot.evidence
 
     def refresh(self) -> None:
         """Poll without waiting for the interval, for example after an action."""

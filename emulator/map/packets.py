@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents import networks
 from podwire.agents.message_parsers import cluster_parsers
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.diagnosis.gather import why_down
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import machines_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.map.core.packets.listing import Listing
+from podwire.emulator.map.core.packets.names import names_by_address
 from podwire.emulator.map.core.packets.neighbors import Neighbors, Sockets
 from podwire.emulator.map.core.packets.points import CapturePoint
 from podwire.emulator.net.topology import Topology
@@ -46,11 +48,19 @@ class PacketStream:
         self,
         status: Callable[[], Awaitable[ClusterStatus]],
         transport: Connector,
+        evidence: Callable[[], Evidence | None],
         query: Mapping[str, Sequence[str]],
     ) -> None:
-        """Raise UsageError for an invalid query."""
+        """Raise UsageError for an invalid query.
+
+        ``evidence`` returns the map's newest state, if it has viewers.  The names come from there,
+        because requests of the stream's own would change the course of a replayed browser session.
+        """
         self._status = status
         self._transport = transport
+        self._evidence = evidence
+        self._named_from: Evidence | None = None
+        self._names: Mapping[str, str] = {}
         self._check_at = 0.0
         try:
             self._point = CapturePoint.from_query(query)
@@ -85,6 +95,7 @@ class PacketStream:
         neighbors = Neighbors(point, topology, self._sockets(machines))
         if point.peer and point.peer not in neighbors:
             raise UsageError(f"{point.interface} of {point.machine} has no neighbor {point.peer!r}")
+        self._names = self._names or names_by_address(Evidence(topology=topology))
         listing = Listing(neighbors, cluster_parsers(networks.find(status["network"])))
         async with NodeClient(machines[point.machine]["control"], self._transport) as client:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
@@ -92,8 +103,14 @@ class PacketStream:
             chunks = client.capture(netns, point.interface, interval_s=INTERVAL_S)
             async with contextlib.aclosing(chunks):
                 while chunk := await self._next_chunk(chunks):
-                    if line := listing.line_of(chunk):
+                    if line := listing.line_of(chunk, self._newest_names()):
                         yield line
+
+    def _newest_names(self) -> Mapping[str, str]:
+        evidence = self._evidence()
+        if evidence is not None and evidence is not self._named_from:
+            self._named_from, self._names = evidence, names_by_address(evidence)
+        return self._names
 
     async def _next_chunk(self, chunks: AsyncGenerator[CaptureChunk, None]) -> CaptureChunk | None:
         """Return None at the end; raises PodwireError if the machine is down.

@@ -47,7 +47,7 @@ class FrameSource:
     ) -> None:
         self.cluster = cluster
         self.live = LiveMap(api, status, transport, can_act=can_act, clock=clock)
-        self._packet_inputs = status, transport
+        self._packet_inputs = status, transport, self.live.newest_evidence
         self._protocol_inputs = status, transport, clock
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:

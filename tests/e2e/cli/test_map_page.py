@@ -150,11 +150,18 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     await open_view(page, f"#/network?selected=link/node-0/{far}&tab=packets")
     await page.until(found("#capture-state.good"))
     # The filter is set before the first such packet, and outlasts the updates.
-    await page.evaluate(f"Object.assign({found('#packet-filter')}, {{value: 'HTTP'}}).onchange()")
+    await page.type("#packet-filter", "http")
+    # The capture continues behind another tab and another selection.
+    await page.click("#tab-details")
+    await page.click(item(f"machine/{far}"))
+    dot = f"getComputedStyle({found('#tab-packets')}, '::after').content.includes('capturing')"
+    assert await page.evaluate(dot)
     cluster.kubectl("exec", "client", "--", "curl", "-s", "-A", HOSTILE, web["status"]["podIP"])
+    await page.click("#tab-packets")
     await page.until(f"{found('.packet-list')}.textContent.includes('200 OK')")
     assert await texts(page, ".packet-list b") == ["HTTP", "HTTP"]
-    assert await texts(page, "#packet-filter :checked") == ["HTTP"]
+    sources = await texts(page, ".packet-list [role=gridcell]:nth-child(2)")
+    assert sources == ["client", web["metadata"]["name"]]
     await page.shows("-d udp.port==8472,vxlan")
 
     await page.click(".packet-list [role=rowgroup] > :first-child")
@@ -169,14 +176,14 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
     assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
 
-    await page.click(item("service/default/web"))
-    await page.shows("has no interface to capture at")
     for line, point in {
         ".pill.tunnel": "eth0",
         ".cable[data-ends=etcd]": "node-0 eth0 ↔ etcd",
         ".pill.control": "eth0",
         ".cable[data-ends=node-0]": "node-0 eth0",
     }.items():
+        # After Stop, the next selection begins a capture.
+        await page.click("#stop-capture", "Stop")
         await page.click(f".picture {line}")
         await page.until(f"{found('#capture-point :checked')}.text.endsWith('{point}')")
         await page.shows("Capturing")
@@ -185,14 +192,24 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
         return "promiscuity 1" in cluster.node("node-0", "ip", "-d", "link", "show", "cni0").out
 
     await page.click(f"{item('machine/node-0')} [data-interface=cni0]")
+    await page.click("#move-capture", "Start a new capture at node-0 cni0")
     await until(is_captured)
-    await page.click("#tab-status")
+    await page.click("#stop-capture", "Stop")
     await until(lambda: not is_captured())
+    assert not await page.evaluate(dot)
+    await page.click("#stop-capture", "Resume")
+    await until(is_captured)
+    await open_view(page, "#/pods")
+    await until(lambda: not is_captured())
+
+    await open_view(page, "#/network?selected=service/default/web&tab=packets")
+    await page.shows("has no interface to capture at")
 
 
 async def test_a_full_packet_list_discards_what_the_filter_hides(page: Page) -> None:
     counts = await page.evaluate("""import("./model/packets.js").then(({ Capture }) => {
-      const capture = Object.assign(new Capture(), { filter: "BGP" });
+      const capture = new Capture();
+      capture.setFilter("BGP");
       const add = (count, packet) => capture.add({ packets: Array(count).fill(packet) });
       add(1, { protocols: ["BGP"] });
       add(1200, { protocols: ["TCP"] });
@@ -201,6 +218,39 @@ async def test_a_full_packet_list_discards_what_the_filter_hides(page: Page) -> 
       return [...counts, capture.packets.length, capture.listed.length];
     })""")
     assert counts == [1000, 201, 16, 1]
+
+
+async def test_routine_probes_do_not_displace_other_packets(page: Page) -> None:
+    counts = await page.evaluate("""import("./model/packets.js").then(({ Capture }) => {
+      const capture = new Capture();
+      capture.add({ packets: Array(1000).fill({ protocols: ["BGP"] }) });
+      capture.add({ packets: Array(2000).fill({ protocols: ["BFD"], is_routine: true }) });
+      return ["routine", "-routine"].map((it) => (capture.setFilter(it), capture.listed.length));
+    })""")
+    assert counts == [300, 1000]
+
+
+async def test_the_packet_filter_searches_and_excludes_by_message(page: Page) -> None:
+    expected = {
+        "": [1, 2, 3],
+        "bgp -keepalive": [2, 3],
+        "KEEP": [1, 2],
+        "node-1": [1, 2],
+        "-node-1 -": [3],
+        "alive": [],
+        "[": [],
+    }
+    listed = await page.evaluate(f"""import("./model/packets.js").then(({{ Capture }}) => {{
+      const layer = (summary) => ({{ protocol: "BGP", summary, length: 19 }});
+      const packet = (src_name, ...kinds) =>
+        ({{ src_name, protocols: ["BGP"], summary: kinds.join("; "), layers: kinds.map(layer) }});
+      const capture = new Capture();
+      capture.add({{ packets: [packet("node-1", "KEEPALIVE"),
+        packet("node-1", "KEEPALIVE", "UPDATE"), packet("node-10", "OPEN")] }});
+      return {json.dumps(list(expected))}.map((filter) =>
+        (capture.setFilter(filter), capture.listed.map((each) => each.number)));
+    }})""")
+    assert dict(zip(expected, listed, strict=True)) == expected
 
 
 @pytest.mark.thorough("route", "forwarding", "tunnel")

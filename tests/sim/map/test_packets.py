@@ -37,6 +37,13 @@ def test_every_offered_interface_is_captured_and_a_capture_outlasts_its_machine(
                 async with stream(point["query"]) as lines:
                     assert "header" in await anext(lines), point
 
+        async with stream("selected=pod/default/web") as frames:
+            point = (await anext(frames))["details"]["capture_points"][0]
+            async with stream(point["query"]) as lines:
+                assert "header" in await anext(lines)
+                await cluster.exec("web", "curl", "-sk", "-m", "1", "https://10.3.0.1")
+                await first_with(lines, "'src_name': 'web', 'dst_name': 'svc/kubernetes'")
+
         for query in ("gone", "node-0&interface=gone", "node-0&peer=gone", "node-0&pod=gone"):
             async with stream(f"packets={query}") as lines:
                 assert "'gone'" in (await anext(lines))["problem"]

@@ -1,5 +1,7 @@
 // The packets that the page has captured at one interface. The server decodes them.
 
+import { parseFilter, searchedTexts } from "./packet-filter.js";
+
 /**
  * @typedef {object} Layer
  * @property {string} protocol
@@ -13,16 +15,21 @@
  * @property {boolean} outbound
  * @property {string} src
  * @property {string} dst
+ * @property {string} src_name Its pod, Service or machine, or "".
+ * @property {string} dst_name
  * @property {string[]} protocols From the outermost one.
  * @property {string} tunnel The encapsulation, or "".
  * @property {string} summary
+ * @property {string[]} marks Distinguishing words, such as "link-test".
+ * @property {boolean} is_routine Whether it is a periodic probe, or the reply to one.
+ * @property {boolean} is_retransmission
  * @property {string[]} wireshark_options Those with which Wireshark decodes its tunnels.
  * @property {Layer[]} layers
  * @property {string} block Its block of a pcapng file, in Base64.
  * @property {number} offset Where the packet begins in the block.
  * @property {number} length
  *
- * @typedef {Packet & {number: number, size: number}} Listed
+ * @typedef {Packet & {number: number, size: number, texts: string[]}} Listed
  *
  * @typedef {object} Line One line of the stream `podwire/map?packets=`.
  * @property {string} [header] The start of a pcapng file, in Base64; the capture has begun.
@@ -31,12 +38,11 @@
  * @property {number} [skipped]
  */
 
-// Each packet is a row of a table, which stays responsive up to this length.
-export const MAX_PACKETS = 1000;
-// Of their JSON. A pod's TCP segments have up to 64 KiB each.
-export const MAX_CHARACTERS = 16_000_000;
-// The filter can wait for these. A BGP session, for example, is silent for up to a minute.
-const COMMON_PROTOCOLS = ["ARP", "BGP", "DNS", "HTTP", "ICMP", "TCP", "UDP"];
+// Each packet is a row of a table, which stays responsive up to this length. The characters are
+// those of their JSON; a pod's TCP segments have up to 64 KiB each.
+const LIMITS = { packets: 1000, characters: 16_000_000 };
+// Routine probes have their own buffer, so that they never displace other packets.
+const ROUTINE_LIMITS = { packets: 300, characters: 2_000_000 };
 
 const decoded = (base64) => Uint8Array.from(atob(base64), (each) => each.charCodeAt(0));
 
@@ -44,11 +50,36 @@ const decoded = (base64) => Uint8Array.from(atob(base64), (each) => each.charCod
 export const bytesOf = ({ block, offset, length }) =>
   decoded(block).subarray(offset, offset + length);
 
-export class Capture {
+class Buffer {
   /** @type {Listed[]} */
   packets = [];
-  /** The protocol whose packets are listed; "" for all. */
-  filter = "";
+  #characters = 0;
+  #limits;
+
+  /** @param {typeof LIMITS} limits */
+  constructor(limits) {
+    this.#limits = limits;
+  }
+
+  /**
+   * Traffic that the filter hides is discarded first, to keep the rare packets that it was set for.
+   *
+   * @param {Listed} packet
+   * @param {(texts: string[]) => boolean} matches
+   */
+  add(packet, matches) {
+    this.packets.push(packet);
+    this.#characters += packet.size;
+    const { packets, characters } = this.#limits;
+    while (this.packets.length > packets || this.#characters > characters) {
+      const hidden = this.packets.findIndex(({ texts }) => !matches(texts));
+      const [discarded] = this.packets.splice(Math.max(hidden, 0), 1);
+      this.#characters -= discarded.size;
+    }
+  }
+}
+
+export class Capture {
   /** How many packets the server has left out. */
   skipped = 0;
   /** How often the capture has begun again, and so may have missed packets. */
@@ -56,7 +87,9 @@ export class Capture {
   /** The time of the first packet. */
   start = 0;
   #count = 0;
-  #characters = 0;
+  #routine = new Buffer(ROUTINE_LIMITS);
+  #others = new Buffer(LIMITS);
+  #matches = parseFilter("");
   #header = "";
 
   /** @param {Line} line */
@@ -67,43 +100,33 @@ export class Capture {
     for (const packet of packets) {
       const size = JSON.stringify(packet).length;
       this.start ||= packet.t;
-      this.#characters += size;
-      this.packets.push({ ...packet, number: ++this.#count, size });
-      while (this.packets.length > MAX_PACKETS || this.#characters > MAX_CHARACTERS)
-        this.#discardOne();
+      const listed = { ...packet, number: ++this.#count, size, texts: searchedTexts(packet) };
+      (packet.is_routine ? this.#routine : this.#others).add(listed, this.#matches);
     }
   }
 
-  // Traffic that the filter hides must not displace the rare packets that it was set for.
-  #discardOne() {
-    const hidden = this.packets.findIndex((packet) => !this.#isListed(packet));
-    const [packet] = this.packets.splice(Math.max(hidden, 0), 1);
-    this.#characters -= packet.size;
-  }
-
-  /** @param {Packet} packet */
-  #isListed({ protocols }) {
-    return !this.filter || protocols.includes(this.filter);
+  /** @param {string} filter Selects the packets that are listed. */
+  setFilter(filter) {
+    this.#matches = parseFilter(filter);
   }
 
   clear() {
-    this.packets = [];
-    this.skipped = this.gaps = this.start = this.#count = this.#characters = 0;
+    this.#routine = new Buffer(ROUTINE_LIMITS);
+    this.#others = new Buffer(LIMITS);
+    this.skipped = this.gaps = this.start = this.#count = 0;
+  }
+
+  get packets() {
+    const all = [...this.#routine.packets, ...this.#others.packets];
+    return all.sort((one, other) => one.number - other.number);
   }
 
   get listed() {
-    return this.packets.filter((packet) => this.#isListed(packet));
+    return this.packets.filter(({ texts }) => this.#matches(texts));
   }
 
   get discarded() {
     return this.#count - this.packets.length;
-  }
-
-  /** The choices for the filter, which include its present value. */
-  get protocols() {
-    const seen = this.packets.flatMap(({ protocols }) => protocols);
-    const names = new Set([this.filter, ...COMMON_PROTOCOLS, ...seen]);
-    return [...names].filter(Boolean).sort((one, other) => one.localeCompare(other));
   }
 
   /** The options with which Wireshark decodes the listed packets. */

@@ -8,6 +8,8 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.map.core.packets import probes
+from podwire.emulator.map.core.packets.retransmissions import Retransmissions
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.wire import pcapng
 from podwire.emulator.net.wire.dissection.dissector import Dissector
@@ -15,7 +17,7 @@ from podwire.emulator.net.wire.dissection.layer import ICMP_VERSIONS, IP_VERSION
 from podwire.emulator.net.wire.messages import field_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.emulator.host.control.node_messages import CaptureChunk
     from podwire.emulator.map.core.actions import Json
@@ -27,13 +29,19 @@ if TYPE_CHECKING:
 # a second are counted as skipped.
 MAX_PACKETS_PER_S: Final = 200
 MAX_BYTES_PER_S: Final = 512 * 1024
+# These are counted separately, so that they leave room for the others.
+MAX_ROUTINE_PER_S: Final = 100
+# Only a decoded packet is known to be routine.
+MAX_DECODED_PER_S: Final = 1000
 # Of one packet, which can have thousands of tiny messages.
 MAX_LAYERS: Final = 100
 # A row of the list has no room for more.
 MAX_SUMMARY_CHARS: Final = 200
+MAX_MARKS: Final = 3
 # Where the frame begins in its block of a pcapng file.
 _FRAME_OFFSET: Final = 28
 _TUNNELS: Final = ("VXLAN", "sleeve")
+_NO_MAC: Final = "00:00:00:00:00:00"
 
 
 class Listing:
@@ -42,6 +50,7 @@ class Listing:
     def __init__(self, neighbors: Neighbors, parsers: Iterable[MessageParser]) -> None:
         self._neighbors = neighbors
         self._dissector = Dissector(parsers)
+        self._retransmissions = Retransmissions()
         # From the first chunk.
         self._is_ethernet = True
         self._vxlan_port: int | None = None
@@ -49,10 +58,13 @@ class Listing:
         self._dropped = 0
         # When the current second began, and what it still allows.
         self._second_at = -math.inf
-        self._packets_left = self._bytes_left = 0
+        self._packets_left = self._routine_left = self._decoded_left = self._bytes_left = 0
 
-    def line_of(self, chunk: CaptureChunk) -> Json | None:
-        """Return the line for the next chunk, unless there is nothing to report."""
+    def line_of(self, chunk: CaptureChunk, names: Mapping[str, str]) -> Json | None:
+        """Return the line for the next chunk, unless there is nothing to report.
+
+        ``names`` has the owners of addresses.
+        """
         blocks = pcapng.parse_blocks(chunk["data"])
         if "listening" in chunk:
             _, interface = blocks
@@ -66,24 +78,43 @@ class Listing:
             _, at_ns, frame, outbound = pcapng.parse_packet(block.body)
             if not self._neighbors.is_on_link(frame, outbound=outbound):
                 continue
-            if self._admit(at_ns / 1e9, len(frame)):
-                packets.append(self._packet(at_ns / 1e9, frame, outbound))
+            if packet := self._admit(at_ns / 1e9, frame, outbound):
+                ends = {f"{end}_name": names.get(packet[end], "") for end in ("src", "dst")}
+                packets.append(packet | ends)
             else:
                 skipped += 1
         return {"packets": packets, "skipped": skipped} if packets or skipped else None
 
-    def _admit(self, at: float, size: int) -> bool:
+    def _admit(self, at: float, frame: bytes, outbound: bool) -> Json | None:
+        """Decode a packet, unless the limits of its second are reached."""
         if abs(at - self._second_at) >= 1:  # the host's clock can be set back
             self._second_at = at
             self._packets_left, self._bytes_left = MAX_PACKETS_PER_S, MAX_BYTES_PER_S
-        if not self._packets_left or size > self._bytes_left:
-            return False
-        self._packets_left -= 1
-        self._bytes_left -= size
-        return True
-
-    def _packet(self, at: float, frame: bytes, outbound: bool) -> Json:
+            self._routine_left, self._decoded_left = MAX_ROUTINE_PER_S, MAX_DECODED_PER_S
+        if not self._packets_left or not self._decoded_left or len(frame) > self._bytes_left:
+            return None
+        self._decoded_left -= 1
         root = self._dissector.frame(frame) if self._is_ethernet else self._dissector.packet(frame)
+        own = list(_own_layers(root)) or [root]
+        is_retransmission = self._retransmissions.observe(own, outbound=outbound)
+        is_routine = not is_retransmission and probes.is_routine(own)
+        if not is_routine:
+            self._packets_left -= 1
+        elif self._routine_left:
+            self._routine_left -= 1
+        else:
+            return None
+        self._bytes_left -= len(frame)
+        return {
+            "t": at,
+            "outbound": outbound,
+            **_columns(own),
+            "is_routine": is_routine,
+            "is_retransmission": is_retransmission,
+            **self._contents(root, at, frame, outbound),
+        }
+
+    def _contents(self, root: Layer, at: float, frame: bytes, outbound: bool) -> Json:
         found = list(root.walk())
         layers = list(map(_layer, found[:MAX_LAYERS]))
         if omitted := found[MAX_LAYERS:]:
@@ -93,9 +124,6 @@ class Listing:
             if datagram is not None:
                 layers.insert(0, _host_layer(datagram))
         return {
-            "t": at,
-            "outbound": outbound,
-            **_columns(list(_own_layers(root)) or [root]),
             "wireshark_options": [
                 pcapng.wireshark_option(layer.fields["dst_port"], "vxlan")
                 for layer in found
@@ -127,7 +155,7 @@ def _columns(layers: Sequence[Layer]) -> Json:
             continue
         if layer.protocol == "ARP":
             src, dst = layer.fields["sender_ip"], layer.fields["target_ip"]
-        elif layer.protocol in ("Ethernet", *IP_VERSIONS):
+        elif layer.protocol in ("Ethernet", *IP_VERSIONS) and _has_addresses(layer):
             src, dst = layer.fields["src"], layer.fields["dst"]
         if layer.protocol in _TUNNELS:
             tunnel = layer.protocol
@@ -138,13 +166,31 @@ def _columns(layers: Sequence[Layer]) -> Json:
     summary = "; ".join(each.summary for each in layers if each.message) or last.summary
     if last.protocol in ("TCP", "UDP") and last.payload.data:
         summary += f", {counted(len(last.payload.data), 'byte')}"
+    if probes.bfd_state(last):
+        protocols.append("BFD")
     return {
         "src": src,
         "dst": dst,
         "protocols": [name for name, _ in itertools.groupby(protocols)],
         "tunnel": tunnel,
         "summary": summary[:MAX_SUMMARY_CHARS],
+        "marks": _marks(layers),
     }
+
+
+def _has_addresses(layer: Layer) -> bool:
+    """Return False for the frames of Weave's heartbeats, whose header is empty."""
+    return (layer.fields["src"], layer.fields["dst"]) != (_NO_MAC, _NO_MAC)
+
+
+def _marks(layers: Sequence[Layer]) -> list[str]:
+    """Return the distinguishing words that a summary lacks, or has too far from its start."""
+    if state := probes.bfd_state(layers[-1]):
+        return [state]
+    messages = [layer.message for layer in layers if layer.message is not None]
+    kinds = list(dict.fromkeys(field_text(message.kind) for message in messages))
+    flags = dict.fromkeys(flag for message in messages for flag in probes.flags_of(message))
+    return [*flags, *(f"+ {kind}" for kind in kinds[1:])][:MAX_MARKS]
 
 
 def _layer(layer: Layer) -> Json:

@@ -30,20 +30,28 @@ export function packetList(onOpen) {
     if (packets[next]) open(packets[next]);
   };
   const cell = (title, ...children) => h("span", { role: "gridcell", title }, children);
+  const endCell = (address, name) => cell(name ? `${name} (${address})` : address, name || address);
+  const tag = (kind, text) => h("span", { class: `packet-tag ${kind}` }, text);
 
   /** @param {Listed} packet */
   function rowOf(packet, start) {
     const { number, t, outbound, src, dst, protocols, tunnel, summary } = packet;
+    const tags = [
+      packet.is_retransmission && tag("retransmission", "retransmission"),
+      tunnel && tag("encapsulation", tunnel),
+      ...packet.marks.map((mark) => tag("", mark)),
+    ];
     const direction = outbound ? "Sent" : "Received";
     const arrow = h("span", { class: "direction", "aria-label": direction }, outbound ? "↑" : "↓");
+    const kind = packet.is_routine ? "routine" : "";
     return h(
       "div",
-      { role: "row", id: `packet-${number}`, onclick: () => open(packet) },
+      { role: "row", id: `packet-${number}`, class: kind, onclick: () => open(packet) },
       cell(direction, arrow, (t - start).toFixed(3)),
-      cell(src, src),
-      cell(dst, dst),
+      endCell(src, packet.src_name),
+      endCell(dst, packet.dst_name),
       cell(protocols.join(" › "), h("b", {}, protocols.at(-1))),
-      cell(summary, tunnel && h("span", { class: "encapsulation" }, tunnel), summary),
+      cell(summary, tags, summary),
     );
   }
 

@@ -1,4 +1,4 @@
-// The Packets tab, which captures at an interface of the selection for as long as it is open.
+// The Packets tab, which captures at one interface until Stop, whatever else the page shows.
 
 import { MapStream } from "../../api/map.js";
 import { download } from "../../api/save.js";
@@ -8,9 +8,14 @@ import { patch, tree } from "../patch.js";
 import { packetView } from "./layers.js";
 import { packetList } from "./list.js";
 
+/** @typedef {import("../../model/map.js").CapturePoint} CapturePoint */
+
 const HINT =
   "Select a cable, a tunnel, a machine, an interface or a pod to capture its packets. " +
   "For a link, select one machine and Shift+click the other.";
+const FILTER_HELP =
+  "Lists the packets that have all words: protocols, names, addresses, ports or text. " +
+  "A word after - excludes, as -routine does for probes and keepalives.";
 
 const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const button = (id, text, onclick) => h("button", { type: "button", id, onclick }, text);
@@ -18,20 +23,33 @@ const option = (value, text) => tree("option", { value, "data-key": value }, tex
 
 export class PacketsPanel {
   #capture = new Capture();
-  /** @type {import("../../model/map.js").CapturePoint | undefined} */
+  /** @type {CapturePoint | undefined} */
   #point;
-  // The selection and the interface for which the point was chosen.
-  #chosenFor = "";
+  /** @type {CapturePoint[]} The interfaces of the element at which the capture began. */
+  #choices = [];
+  // The key of that element.
+  #owner = "";
+  // The URL's newest selection and interface.
+  #wanted = "";
   /** @type {import("../../model/packets.js").Listed | null} */
   #opened = null;
   /** @type {import("../../model/packets.js").Line | null} The newest line of the open stream. */
   #line = null;
   #problem = "";
-  #isShown = false;
+  #isOpen = false;
   #isStopped = false;
 
   #points = h("select", { id: "capture-point", "aria-label": "Interface" });
-  #filter = h("select", { id: "packet-filter", "aria-label": "Protocol" });
+  #filter = h("input", {
+    id: "packet-filter",
+    type: "search",
+    placeholder: "Filter, such as bgp -keepalive",
+    title: FILTER_HELP,
+    spellcheck: "false",
+    autocomplete: "off",
+    "aria-label": "Filter",
+  });
+  #move = h("button", { type: "button", id: "move-capture", hidden: true });
   #stop = button("stop-capture", "Stop", () => this.#toggle());
   #save = button("save-packets", "Save pcapng", () => this.#download());
   #state = h("span", { id: "capture-state", role: "status" });
@@ -52,9 +70,13 @@ export class PacketsPanel {
     // The user may switch to a terminal, to cause the traffic.
     const options = { runsWhileHidden: true };
     this.#stream = new MapStream(signal, (line) => this.#receive(line), onError, options);
-    this.#points.onchange = () => onChoose(this.#points.value);
-    this.#filter.onchange = () => {
-      this.#capture.filter = this.#filter.value;
+    this.#points.onchange = () => {
+      const name = this.#points.value;
+      this.#begin(this.#choices.find((point) => point.name === name));
+      onChoose(name);
+    };
+    this.#filter.oninput = () => {
+      this.#capture.setFilter(this.#filter.value);
       this.#draw();
     };
     const clear = button("clear-packets", "Clear", () => {
@@ -66,6 +88,7 @@ export class PacketsPanel {
       "div",
       { class: "capture", hidden: true },
       h("div", { class: "capture-controls" }, controls),
+      this.#move,
       this.#list.element,
       this.#packet,
       h("p", { class: "capture-status" }, this.#state, this.#counts),
@@ -75,46 +98,68 @@ export class PacketsPanel {
   }
 
   /**
-   * Follows the URL's tab, selection and interface. Without a selection, the packets stay.
+   * Begins the first capture at the URL's selection and interface. A later selection is only
+   * offered while the capture runs, because the map's actions need one too.
    *
    * @param {Record<string, string>} query
    * @param {import("../../model/map.js").Frame["details"]} details Those of the newest frame.
    */
   update({ tab, selected = "", at = "" }, details) {
-    const isOpen = tab === "packets";
+    const wasOpen = this.#isOpen;
+    this.#isOpen = tab === "packets";
     const selection = details?.key === selected ? details : null;
     const points = selection?.capture_points ?? [];
-    const wanted = `${selected} ${at}`;
-    if (isOpen && points.length) {
-      // A machine that is down lists fewer interfaces, which must not end a capture.
-      const fallback = (wanted === this.#chosenFor && this.#point) || points[0];
-      const point = points.find(({ name }) => name === (at || fallback.name)) ?? fallback;
-      this.#chosenFor = wanted;
-      this.#choose(point, points.includes(point) ? points : [...points, point]);
-    }
-    // The packets of an earlier selection would be taken for those of this one.
-    const hasNoInterface = selection && !points.length && wanted !== this.#chosenFor;
+    if (points.length) this.#followSelection(selected, at, points);
+    else this.#move.hidden = true;
+    const hasNoInterface = selection && !points.length;
     const reason = hasNoInterface ? `${selection.title} has no interface to capture at. ` : "";
     setText(this.#hint, reason + HINT);
-    this.#isShown = isOpen && Boolean(this.#point) && !hasNoInterface;
-    this.#hint.hidden = this.#isShown;
-    this.#content.hidden = !this.#isShown;
-    this.#points.disabled = !points.length;
-    this.#connect();
+    this.#hint.hidden = Boolean(this.#point);
+    this.#content.hidden = !this.#point;
+    if (this.#isOpen && !wasOpen) this.#draw();
   }
 
-  #choose(point, points) {
-    patch(this.#points, ...points.map(({ name, label }) => option(name, label)));
-    if (this.#points.value !== point.name) this.#points.value = point.name;
+  /** @param {CapturePoint[]} points Those of the selection. */
+  #followSelection(selected, at, points) {
+    const named = points.find(({ name }) => name === at);
+    const point = named ?? points[0];
+    const moveHere = () => {
+      this.#owner = selected;
+      this.#move.hidden = true;
+      this.#begin(point);
+      this.#showChoices(points);
+    };
+    const isNew = `${selected} ${at}` !== this.#wanted;
+    this.#wanted = `${selected} ${at}`;
+    if (this.#isOpen && (!this.#point || (this.#isStopped && isNew))) moveHere();
+    const isOwner = selected === this.#owner;
+    if (isOwner) this.#showChoices(points);
+    this.#move.hidden = point.query === this.#point?.query || (isOwner && !named);
+    this.#move.onclick = moveHere;
+    setText(this.#move, `Start a new capture at ${point.label}`);
+  }
+
+  /** @param {CapturePoint[]} points */
+  #showChoices(points) {
+    // A machine that is down lists fewer interfaces, which must not end a capture.
+    const isListed = points.some(({ name }) => name === this.#point.name);
+    this.#choices = isListed ? points : [...points, this.#point];
+    patch(this.#points, ...this.#choices.map(({ name, label }) => option(name, label)));
+    if (this.#points.value !== this.#point.name) this.#points.value = this.#point.name;
+  }
+
+  /** @param {CapturePoint} point */
+  #begin(point) {
     if (point.query === this.#point?.query) return;
     this.#point = point;
     this.#capture.clear();
     this.#isStopped = false;
     this.#open(null);
+    this.#connect();
   }
 
   #connect() {
-    const query = this.#isShown && !this.#isStopped && this.#point?.query;
+    const query = !this.#isStopped && this.#point?.query;
     if (!this.#stream.show(query || "")) return;
     this.#line = null;
     this.#problem = "";
@@ -160,8 +205,12 @@ export class PacketsPanel {
   }
 
   #draw() {
-    const { listed, packets, protocols, filter, skipped, discarded, gaps, start } = this.#capture;
-    patch(this.#filter, option("", "All protocols"), ...protocols.map((it) => option(it, it)));
+    // The style sheet marks the tab's title with it.
+    this.element.dataset.capture = this.#stream.isShowing ? this.#status[1] : "";
+    if (!this.#isOpen) return;
+    const { listed, packets, skipped, discarded, gaps, start } = this.#capture;
+    const filter = this.#filter.value.trim();
+    this.#list.element.classList.toggle("filtered", packets.length > 0);
     const options = this.#capture.wiresharkOptions;
     this.#wireshark.hidden = !options;
     patch(this.#wireshark, "Wireshark and tshark decode the file with ", tree("code", {}, options));
