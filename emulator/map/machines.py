@@ -62,6 +62,8 @@ class WatchedMachine:
         self.state: NodeState | None = None
         # The request to restart the machine, if its release reports too little for the map.
         self.restart_request = ""
+        # Why the last request failed, or "".
+        self.error = ""
         # The loop's time when ``state`` was read.
         self.read_at = 0.0
         # Whether ``state`` is known to be out of date.
@@ -76,7 +78,6 @@ class WatchedMachine:
         self._request_count = phase
         # Whether the outstanding response is late, or brings a change.
         self._is_urgent = False
-        self._error = ""
         self._last_message_at = 0.0
         self._heartbeat_s = 0.0
         self._conversations: list[Conversation] = []
@@ -123,16 +124,15 @@ class WatchedMachine:
         """Return the time since the machine's last message."""
         return asyncio.get_running_loop().time() - self._last_message_at
 
-    def error(self, limit_s: float) -> str:
-        """Return why the machine counts as silent, or ""; a response may take ``limit_s``."""
+    def waited_s(self) -> float:
+        """Return how long a request has been outstanding without any message; 0 if none is."""
         if self._requested_at is None:
-            return self._error
-        waiting_since = max(self._requested_at, self._last_message_at)
-        if asyncio.get_running_loop().time() - waiting_since <= limit_s:
-            return self._error
-        # The map is about to show the machine as silent, which a response should end immediately.
+            return 0.0
+        return asyncio.get_running_loop().time() - max(self._requested_at, self._last_message_at)
+
+    def mark_late(self) -> None:
+        """Have the outstanding response shown immediately, because the map shows its absence."""
         self._is_urgent = True
-        return self._error or f"{self.name} does not respond: its process is stopped or stuck"
 
     async def run(self, machines: int, slowdown: int) -> None:
         """Send requests and receive reports until cancelled; ``machines`` is the cluster's size."""
@@ -182,9 +182,9 @@ class WatchedMachine:
 
     def _finish_request(self, error: str) -> None:
         is_urgent_response = self._is_urgent and not error
-        if error != self._error or is_urgent_response or self.has_changed:
+        if error != self.error or is_urgent_response or self.has_changed:
             self._notify()
-        self._error = error
+        self.error = error
         self._requested_at = None
         self._is_requested.clear()
         self.replied.set()

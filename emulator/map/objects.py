@@ -21,6 +21,7 @@ from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.metallb import kinds as metallb
+from podwire.emulator.map.core.lateness import Delay
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -81,6 +82,22 @@ class WatchedObjects:
         if not self._informers:
             return "the API server has not responded yet"
         return ""
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether the first lists have neither arrived nor failed."""
+        return not self._informers and not self._error
+
+    def delay(self, limit_s: float, watched_s: float) -> Delay | None:
+        """Return the API server's outstanding response, if any; the map is ``watched_s`` old."""
+        if self._error:
+            return None
+        if not self._informers:
+            return Delay(watched_s, limit_s, has_responded=False)
+        if self._check_sent_at is None:
+            return None
+        waited_s = asyncio.get_running_loop().time() - self._check_sent_at
+        return Delay(waited_s, limit_s, has_responded=True)
 
     async def run(self, network: str) -> None:
         """Watch until cancelled; start again if the API server fails or its kinds change."""

@@ -4,7 +4,7 @@ The map matters most when a part of the cluster is broken, so a poll never depen
 Background tasks keep the newest value of each source: the ``status``, the API's ``objects``, the
 state of each of the ``machines``, the ``outcomes`` of flows, and the ``fault_counts``.  A poll
 requests fresh values, waits a short time for them, and then works with whatever it has.  A late
-response counts for the next poll, and a machine that stays late is reported as silent.
+response counts for the next poll, and ``core.lateness`` decides whether a late machine is silent.
 
 ``core.pace`` explains how often a poll runs, and which machines it reads.
 """
@@ -20,6 +20,8 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.emulator.diagnosis.core.flows import outcomes
+from podwire.emulator.diagnosis.core.model.finding import FindingKind
+from podwire.emulator.diagnosis.core.model.obstacle import API_SERVER
 from podwire.emulator.diagnosis.core.stuck_pods import stuck_pod_notes
 from podwire.emulator.diagnosis.dns_replicas import dns_reviews
 from podwire.emulator.diagnosis.gather import evidence_of, why_api_is_down, why_down, with_journal
@@ -28,6 +30,13 @@ from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.effects import pointing_to_cause
 from podwire.emulator.map.core.frame import Observation
 from podwire.emulator.map.core.last_known import as_last_known, last_known, without_objects
+from podwire.emulator.map.core.lateness import (
+    Delay,
+    Lateness,
+    Verdict,
+    waiting_text,
+    widespread_finding,
+)
 from podwire.emulator.map.core.snapshot import Snapshot, key
 from podwire.emulator.map.core.timers import timers
 from podwire.emulator.map.core.traffic import Traffic
@@ -54,6 +63,8 @@ FIRST_POLL_EXTRA_S: Final = 3.0
 # A review of cluster DNS costs its nodes time for each Service, so it gets a bounded share.
 DNS_INTERVAL_S: Final = 2.0
 DNS_TIME_SHARE: Final = 0.02
+# While the map waits for a machine of a large cluster, it judges the delay this often.
+WAITING_INTERVAL_S: Final = 2.0
 # The weight of the last poll in the moving average of the cost.
 _COST_WEIGHT: Final = 0.25
 
@@ -86,6 +97,10 @@ class Poller:
         self._objects = shared_objects or WatchedObjects(api, self._slowdown)
         self._objects.on_change = self._object_changed
         self._owns_objects = shared_objects is None
+        # The pod network whose objects are watched, the task that does so, and when it started.
+        self._network: str | None = None
+        self._objects_task: asyncio.Task[None] | None = None
+        self._watched_since = 0.0
         self._outcomes = WatchedOutcomes(transport)
         self._counts = WatchedCounts(transport, group)
         self._machines: dict[str, WatchedMachine] = {}
@@ -94,7 +109,10 @@ class Poller:
 
         # What the last poll saw.
         self._topology: object = None
-        self._silent: set[str] = set()
+        # The machines that are silent, or for which the map is waiting.
+        self._unheard: set[str] = set()
+        self._lateness = Lateness()
+        self._verdict = Verdict()
         self._recently_changed: set[str] = set()
         self._candidate_findings: list[Finding] = []
         # Whether some of these findings are not shown until a second poll confirms them.
@@ -120,7 +138,9 @@ class Poller:
         is_first = self._status.newest is None
         status = await self._read_status()
         if is_first:
-            self._start_tasks(status)
+            self._start_tasks()
+        if status["network"] != self._network:
+            self._watch_objects(status["network"])
         if self._rationing and status.get("topology") != self._topology:
             self._rationing.changed()
         self._topology = status.get("topology")
@@ -156,9 +176,17 @@ class Poller:
     async def _read_status(self) -> ClusterStatus:
         return await self._status.read(pace.response_timeout_s(len(self._machines)))
 
-    def _start_tasks(self, status: ClusterStatus) -> None:
+    def _watch_objects(self, network: str) -> None:
+        """Watch the objects, including the network's; a cluster can restart with another one."""
+        self._network = network
+        self._watched_since = asyncio.get_running_loop().time()
+        if self._objects_task is not None:
+            self._objects_task.cancel()
         if self._owns_objects:
-            self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+            watch = self._objects.run(network)
+            self._objects_task = self._group.create_task(watch, name="map.objects")
+
+    def _start_tasks(self) -> None:
         self._group.create_task(self._outcomes.run(), name="map.outcomes")
         self._group.create_task(self._sweep(), name="map.sweep")
         self._group.create_task(self._review_dns(), name="map.dns")
@@ -222,7 +250,7 @@ class Poller:
         """Return the machines that a poll of a large cluster reads: changed, silent or selected."""
         changed = [machine for machine in self._machines.values() if machine.has_unread_change]
         changed.sort(key=lambda machine: machine.read_at)
-        names = set(self._silent)
+        names = set(self._unheard)
         if self._is_unconfirmed:
             # A finding lasts only if a second reading has it too.
             names |= self._recently_changed
@@ -244,10 +272,12 @@ class Poller:
 
     def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
         """Derive everything that the viewers see from the newest values of the sources."""
-        evidence = self._evidence(status)
+        self._judge_delays(status)
+        waiting = self._waiting(status)
+        evidence = self._evidence(status, waiting)
         now = self._clock()
-        self._silent = set(evidence.silent)
-        findings = self._diagnose(evidence, status)
+        self._unheard = {*evidence.silent, *waiting}
+        findings = self._findings(evidence, status)
         kept = last_known(findings, evidence, self._events.last)
 
         reports = {name: machine.take_traffic() for name, machine in self._machines.items()}
@@ -281,14 +311,52 @@ class Poller:
             fault_counts=self._counts.texts,
         )
 
-    def _evidence(self, status: ClusterStatus) -> Evidence:
+    def _judge_delays(self, status: ClusterStatus) -> None:
+        """Decide which of the late machines, including the control plane, are silent."""
         self._check_host_load()
+        now = asyncio.get_running_loop().time()
+        delays = {}
+        for component in machines_of(status):
+            machine = self._machines.get(component["name"])
+            if machine is not None and machine.has_request and not machine.error:
+                limit_s = self._response_limit_s(component)
+                has_responded = machine.state is not None
+                delays[machine.name] = Delay(
+                    machine.waited_s(), limit_s, has_responded, is_stopped=not limit_s
+                )
+        if not why_api_is_down(status):
+            limit_s = self._response_limit_s(status["controlplane"])
+            if delay := self._objects.delay(limit_s, now - self._watched_since):
+                delays[API_SERVER] = delay._replace(is_stopped=not limit_s)
+        self._verdict = self._lateness.judge(delays, len(self._machines) + 1, now)
+        for name in self._machines.keys() & (self._verdict.silent | self._verdict.waiting):
+            self._machines[name].mark_late()
+
+    def _waiting(self, status: ClusterStatus) -> frozenset[str]:
+        """Return the machines that are not silent, but are late or have yet to respond."""
+        names = set(self._verdict.waiting)
+        for name, machine in self._machines.items():
+            if machine.state is None and not machine.error:
+                names.add(name)
+        if self._objects.is_loading and not why_api_is_down(status):
+            names.add(API_SERVER)
+        return frozenset(names - self._verdict.silent)
+
+    def _evidence(
+        self, status: ClusterStatus, waiting: frozenset[str], *, assume_silent: bool = False
+    ) -> Evidence:
+        """Combine the sources; ``assume_silent`` counts the ``waiting`` machines as silent."""
         # The state of each machine, or why it has none.  One that has yet to respond has no entry.
         states: dict[str, NodeState | str] = {}
         for component in machines_of(status):
-            if state := why_down(component) or self._state_of(component):
-                states[component["name"]] = state
+            name = component["name"]
+            if assume_silent and name in waiting:
+                states[name] = waiting_text([name])
+            elif state := why_down(component) or self._state_of(name):
+                states[name] = state
         api_error = self._objects.error(self._response_limit_s(status["controlplane"]))
+        if API_SERVER in waiting:
+            api_error = "the API server has not responded yet"
         api_error = why_api_is_down(status) or api_error
         evidence = evidence_of(
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
@@ -297,15 +365,28 @@ class Poller:
             journal_age_s=self._objects.journal_age_s(),
             dns_reviews=self._dns_reviews,
             api_tls_failure=self._objects.tls_failure,
+            waiting=waiting,
         )
 
-    def _state_of(self, component: ComponentStatus) -> NodeState | str | None:
+    def _state_of(self, name: str) -> NodeState | str | None:
         """Return why a running machine counts as silent, or else its newest state."""
-        machine = self._machines[component["name"]]
+        machine = self._machines[name]
         if machine.restart_request:
             return None
-        limit_s = self._response_limit_s(component) if machine.has_request else 0.0
-        return machine.error(limit_s) or machine.state
+        if name in self._verdict.silent:
+            return f"{name} does not respond: its process is stopped or stuck"
+        return machine.error or machine.state
+
+    def _findings(self, evidence: Evidence, status: ClusterStatus) -> list[Finding]:
+        """Return the findings, except those that blame a machine for which the map is waiting."""
+        if not (waiting := evidence.waiting):
+            return self._diagnose(evidence, status)
+        # The diagnosis attributes to a silent machine whatever follows from its unknown state.
+        findings = self._diagnose(self._evidence(status, waiting, assume_silent=True), status)
+        findings = [each for each in findings if not _blames_delay(each, evidence)]
+        if self._verdict.is_widespread:
+            findings.append(widespread_finding(self._verdict.waiting))
+        return findings
 
     def _diagnose(self, evidence: Evidence, status: ClusterStatus) -> list[Finding]:
         """Return the findings; one that may be transient counts only if it was seen before."""
@@ -343,6 +424,8 @@ class Poller:
             return f"The list of machines is the last known one: {self._status.error}"
         if evidence.api_error:
             return f"Pods and Services are the last known ones: {evidence.api_error}"
+        if self._verdict.waiting:
+            return waiting_text(self._verdict.waiting)
         return ""
 
     def _response_limit_s(self, component: ComponentStatus) -> float:
@@ -381,6 +464,8 @@ class Poller:
         end = started + interval_s
         if self._is_unconfirmed:
             end = min(end, started + pace.CONFIRM_AFTER_S)
+        if self._events.last and self._events.last.evidence.waiting:
+            end = min(end, started + WAITING_INTERVAL_S)
         status_read_at = loop.time()
         while loop.time() < end and not refresh.is_set() and not self._changed.is_set():
             await _wait_for_all([self._changed], min(end - loop.time(), pace.CONFIRM_AFTER_S))
@@ -398,19 +483,19 @@ class Poller:
         await _wait_for_all([refresh], self._no_early_poll_until - loop.time())
 
     def _check_heartbeats(self) -> None:
-        """Query the machines that miss their heartbeats, and report a change if one is silent."""
+        """Query the machines that miss their heartbeats, and report a change if one is late."""
         self._check_host_load()
         if not self._status.newest:
             return
         for component in machines_of(self._status.newest):
             machine = self._machines.get(component["name"])
-            if machine is None or machine.name in self._silent or not machine.misses_heartbeat():
+            if machine is None or machine.name in self._unheard or not machine.misses_heartbeat():
                 continue
             limit_s = self._response_limit_s(component)
             # A busy host delays many heartbeats, and querying all those would make that worse.
             if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
                 machine.request_state()
-            if machine.error(limit_s):
+            if machine.error or machine.waited_s() > limit_s:
                 self._changed.set()
 
     async def _sweep(self) -> None:
@@ -449,6 +534,11 @@ class Poller:
             self._dns_reviews = confirmed
             previous = reviews
             pause_s = max(DNS_INTERVAL_S, (loop.time() - started) / DNS_TIME_SHARE)
+
+
+def _blames_delay(finding: Finding, evidence: Evidence) -> bool:
+    """Return whether a finding only says that a machine is down for which the map is waiting."""
+    return finding.kind == FindingKind.MACHINE_DOWN and finding.node in evidence.waiting
 
 
 async def _wait_for_all(events: Iterable[asyncio.Event], timeout_s: float) -> None:

@@ -21,6 +21,8 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.diagnosis.gather import why_down
 from podwire.emulator.host.control.node import UNKNOWN_METHOD, NodeClient
+from podwire.emulator.host.watched_process import is_suspended
+from podwire.emulator.map.core.lateness import Delay, Lateness, waiting_text
 from podwire.emulator.map.core.protocol_tiers import rows_of
 from podwire.emulator.net.faults import HANG, SLOW, LinkFault, ProcessFault
 from podwire.emulator.net.topology import ActiveFault, Machine, Topology
@@ -73,6 +75,11 @@ class ProtocolStream:
         # the injected faults.
         self._absent: dict[str, tuple[str, str]] = {}
         self._faults: list[Fault] | None = None
+        # The loop's time of each open subscription's start or last batch.
+        self._heard_at: dict[str, float] = {}
+        # The nodes that have sent any batch.
+        self._responded: set[str] = set()
+        self._lateness = Lateness()
 
     async def lines(self, wanted: Collection[str] = ()) -> AsyncGenerator[Json, None]:
         """Yield the stream's lines; the ``wanted`` nodes are the first to get places on the ring.
@@ -88,6 +95,7 @@ class ProtocolStream:
         sent_ring = None
         try:
             while not polling.done():
+                self._report_late_nodes()
                 ring = self._describe_ring()
                 if ring != sent_ring:
                     line |= ring | self._describe_tiers()
@@ -138,6 +146,7 @@ class ProtocolStream:
         for name in self._ring.keys() - self._nodes.keys():
             self._ring.pop(name).cancel()
             self._absent.pop(name, None)
+            self._responded.discard(name)
             text = f"{name} was removed from the cluster"
             self._pending.append({"t": self._clock(), "kind": "note", "text": text})
 
@@ -153,8 +162,8 @@ class ProtocolStream:
             return name not in wanted, name not in faulty, name not in first_routers
 
         for name in sorted(self._nodes, key=rank):
-            if name in self._ring and name in down and name not in self._absent:
-                # Its subscription would end only with a timeout; a new one reports it immediately.
+            if name in self._ring and name in down and name in self._heard_at:
+                # Its subscription would keep waiting; a new one reports why it is down.
                 self._ring.pop(name).cancel()
             if name not in self._ring and len(self._ring) < MAX_NODES:
                 self._ring[name] = asyncio.create_task(self._follow(name), name="map.protocol.node")
@@ -186,7 +195,11 @@ class ProtocolStream:
                     state = "hung" if is_frozen or node.get("fault") == HANG else "down"
                     self._report_absence(name, state, reason)
                 elif len(self._pending) < MAX_PENDING:
-                    await self._subscribe(name, node)
+                    self._heard_at[name] = asyncio.get_running_loop().time()
+                    try:
+                        await self._subscribe(name, node)
+                    finally:
+                        self._heard_at.pop(name, None)
             except (PodwireError, OSError) as error:
                 if UNKNOWN_METHOD in str(error):
                     self._report_absence(
@@ -201,31 +214,60 @@ class ProtocolStream:
         """Collect a node's events until its stream ends, or too many are pending."""
         # A node on another machine gets this one's time, because their clocks may differ.
         now = self._clock() if node.get("remote_pid") else 0.0
+        is_first = True
         not_on_ring = [other for other in self._nodes if other not in self._ring]
         async with (
             NodeClient(node["control"], self._transport) as client,
             contextlib.aclosing(client.protocol(now, not_on_ring)) as batches,
         ):
             while len(self._pending) < MAX_PENDING:
-                async with asyncio.timeout(SILENT_S):
-                    batch = await anext(batches, None)
-                if batch is None:
+                batch = await anext(batches, None)
+                # After an absence, only a new subscription reports the node's status again.
+                if batch is None or (name in self._absent and not is_first):
                     return
+                is_first = False
+                self._heard_at[name] = asyncio.get_running_loop().time()
+                self._responded.add(name)
                 self._pending += batch
-                if self._absent.pop(name, None):
+                absence = self._absent.pop(name, None)
+                if absence and absence[0] != "waiting":
                     # The node is back, so the status with which its stream starts is worth listing.
                     statuses = [event for event in batch if event["kind"] == "status"]
                     statuses[0]["routine"] = False
         text = f"Events of {name} were skipped, because the page does not keep up"
         self._pending.append({"t": self._clock(), "kind": "dropped", "node": name, "text": text})
 
+    def _report_late_nodes(self) -> None:
+        """Report each node whose events are overdue, as hung or as one to wait for."""
+        now = asyncio.get_running_loop().time()
+        delays = {}
+        for name in self._heard_at.keys() & self._ring.keys():
+            if why_down(self._nodes[name]):
+                continue
+            waited_s = now - self._heard_at[name]
+            pid = self._nodes[name].get("pid")
+            is_stopped = bool(waited_s > SILENT_S and pid and is_suspended(pid))
+            delays[name] = Delay(waited_s, SILENT_S, name in self._responded, is_stopped)
+        verdict = self._lateness.judge(delays, len(self._ring), now)
+        for name in sorted(verdict.silent):
+            self._report_absence(name, "hung", f"{name} does not respond")
+        for name in sorted(verdict.waiting):
+            self._report_absence(name, "waiting", waiting_text([name]))
+
     def _report_absence(self, name: str, state: str, text: str) -> None:
         """Add the status of a node that gives no events, unless it is the last reported one."""
         if self._absent.get(name) != (state, text):
             self._absent[name] = state, text
-            self._pending.append(
-                {"t": self._clock(), "kind": "status", "node": name, "state": state, "text": text}
-            )
+            event: ProtocolEvent = {
+                "t": self._clock(),
+                "kind": "status",
+                "node": name,
+                "state": state,
+                "text": text,
+            }
+            if state == "waiting":
+                event["routine"] = True
+            self._pending.append(event)
 
 
 def _describe_protocol(status: ClusterStatus) -> Json:

@@ -277,7 +277,7 @@ def _findings(before: Snapshot, after: Snapshot) -> Iterator[FrameChange]:
 
 def _describe_end(finding: Finding, evidence: Evidence) -> str:
     """Return the sentence for a finding that has disappeared."""
-    if finding.node in evidence.silent or finding.peer in evidence.silent:
+    if {finding.node, finding.peer} & {*evidence.silent, *evidence.waiting}:
         # A machine that does not respond hides its faults.
         return f"No longer observable: {finding.cause}"
     if _is_link_restored(finding, evidence):

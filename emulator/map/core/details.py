@@ -140,9 +140,10 @@ def _traffic(snapshot: Snapshot, selected: str) -> Json:
 def _describe_machine(machine: Machine, evidence: Evidence) -> _Description:
     name = machine.name
     node = evidence.nodes.get(name)
+    state = "waiting for its response" if name in evidence.waiting else machine.state
     facts: dict[str, object] = {
         "Kind": machine.kind,
-        "State": evidence.silent.get(name, machine.state),
+        "State": evidence.silent.get(name, state),
         "Address": _addresses(machine),
         "Runs on": machine.runs_on,
         "Machine": evidence.hosts.get(name, ""),

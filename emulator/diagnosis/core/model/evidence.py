@@ -118,6 +118,8 @@ class Evidence:
     # lost one a sentence such as "machine c has not responded for 12 s".
     hosts: Mapping[str, str] = field(default_factory=dict)
     lost: Mapping[str, str] = field(default_factory=dict)
+    # Only on the live map: the machines that are late with a response, but do not count as silent.
+    waiting: frozenset[str] = field(default=frozenset(), kw_only=True)
     # Whether a failing probe is a fault even if its container may still be starting.
     strict_probes: bool = False
     version: int = 4

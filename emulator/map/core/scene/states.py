@@ -38,6 +38,7 @@ STATES: Final = {
     for state in (
         State("ready", "Ready", "good"),
         State("running", "running", "good"),
+        State("waiting", "waiting", "busy"),
         State("not-ready", "NotReady", "busy"),
         State("starting", "starting", "busy"),
         State("stopping", "stopping", "busy"),
@@ -126,6 +127,8 @@ def _machine_state(
         return "slow"
     if name in evidence.silent:
         return "silent"
+    if name in evidence.waiting:
+        return "waiting"
     if _are_all_nics_down(machine, evidence):
         return "nic-down"
     if isolation := _isolation(name, evidence, faults):

@@ -61,7 +61,11 @@ export class Schedule {
       return this.#match(event);
     }
     if (node) this.#changes.set(node, event.at);
-    if (kind === "status" && event.state !== "unsupported") this.#reporting.add(node);
+    if (kind === "status" && event.state === "waiting") {
+      // Its reports of arrivals are late too.
+      this.#reporting.delete(node);
+      this.#doubt(t, ({ peer }) => peer === node);
+    } else if (kind === "status" && event.state !== "unsupported") this.#reporting.add(node);
     if (kind === "dropped") this.#doubt(t, ({ peer }) => peer === node);
     if (kind === "gap" || kind === "opened") this.#doubt(t, () => true);
     if (kind === "opened") this.#reporting.clear();

@@ -120,7 +120,8 @@ function factsOf(state, observer, time) {
 function truthsOf(state) {
   const stopped = state.nodes.flatMap((name) => {
     const status = state.members.get(name)?.status;
-    return status && status.state !== "up" ? [status.text || `${name} is ${status.state}`] : [];
+    if (!status || status.state === "up" || status.state === "waiting") return [];
+    return [status.text || `${name} is ${status.state}`];
   });
   const links = (state.links?.links ?? []).map(({ text }) => text);
   const losses = lossesOf(state).map(
@@ -247,6 +248,8 @@ export function eventsTab(history, time, observer, onSeek) {
   const [truths, facts] = [truthsOf(state), factsOf(state, observer, time)];
   const omitted = state.ring?.omitted ?? 0;
   const shape = state.ring?.tiers ? "picture" : "ring";
+  const waiting = state.nodes.filter((each) => state.members.get(each)?.status?.state === "waiting");
+  const noneStopped = waiting.length ? "" : ", and no node is stopped";
   const terms = Object.entries(messages).flatMap(([label, text]) => [
     tree("dt", {}, label),
     tree("dd", {}, text),
@@ -264,7 +267,8 @@ export function eventsTab(history, time, observer, onSeek) {
       "What is true",
       truths.length > 0 && factList(truths),
       hidesCauses && nothing("Injected faults are hidden. The Status tab can show them."),
-      !truths.length && !hidesCauses && nothing("No fault is injected, and no node is stopped."),
+      !truths.length && !hidesCauses && nothing(`No fault is injected${noneStopped}.`),
+      waiting.length > 0 && nothing(`Waiting for a response from ${someNames(waiting)}.`),
     ),
     section(
       observer ? `What ${observer} believes` : "What the nodes believe",

@@ -13,6 +13,7 @@ const STATUS_WORDS = new Map([
   ["hung", "hung"],
   ["silent", "no events"],
   ["unsupported", "no events"],
+  ["waiting", "waiting"],
 ]);
 // A node's tag shows its own note, such as a refutation, for this long.
 const NOTE_SHOWN_S = 2;
@@ -121,7 +122,8 @@ export function tagBeliefs(drawing) {
 export function tagStoppedNodes(drawing) {
   const tags = drawing.ring.names.flatMap((name) => {
     const word = STATUS_WORDS.get(drawing.state.members.get(name)?.status?.state ?? "");
-    return word ? [{ name, tone: "truth", texts: [word], word }] : [];
+    const tone = word === "waiting" ? "neutral" : "truth";
+    return word ? [{ name, tone, texts: [word], word }] : [];
   });
   labelOrSummarize(drawing, "faults", tags);
 }
