@@ -16,14 +16,13 @@ from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, 
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.host.sockets.health import health_server
 from podwire.emulator.net.addr import MAX_PORT, is_port
-from podwire.emulator.ui import browser, published
+from podwire.emulator.ui import browser, published, tokens
 from podwire.emulator.ui.access import ADDRESS
 from podwire.emulator.ui.server import serving
 from podwire.healthcheck import VARIABLE as HEALTH_VARIABLE
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import AsyncGenerator
 
 # How often it checks that the cluster is still running.
 POLL_S: Final = 0.5
@@ -72,48 +71,88 @@ def _loopback(text: str) -> tuple[str, int]:
 
 
 async def _run(args: argparse.Namespace, forwarded: tuple[str, int] | None) -> int:
-    await fetch_status(args)
-    if not (forwarded or args.port) and (url := await published.find_url(args.name)):
-        print(url)
-        return 0
-    ended = asyncio.create_task(_cluster_ended(args), name="ui.cluster")
+    if not forwarded:
+        await fetch_status(args)
+        if not args.port and (url := await published.find_url(args.name)):
+            print(url)
+            return 0
+    work = _as_service(args, forwarded) if forwarded else _in_terminal(args)
+    server = asyncio.create_task(work, name="ui.server")
+
+    def stop() -> None:
+        # A second signal must not interrupt the cleanup.
+        if not server.cancelling():
+            server.cancel()
+
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # nohup ignores SIGHUP.
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
-            asyncio.get_running_loop().add_signal_handler(number, ended.cancel)
-    announce = _as_service if forwarded else _in_terminal
-    async with (
-        serving(args.name, args.port, args.address, forwarded) as access,
-        announce(args, access.url),
-    ):
-        await asyncio.wait([ended])
-    if ended.cancelled():
+            asyncio.get_running_loop().add_signal_handler(number, stop)
+    await asyncio.wait([server])
+    if not server.cancelled():
+        server.result()
+    elif ClusterDirectory(args.name).is_running():
         _report("the dashboard has stopped; the cluster is still running")
     else:
-        ended.result()
-        _report(f"cluster {args.name!r} has stopped, and so has its dashboard")
+        _report("the dashboard has stopped")
     return 0
 
 
-@contextlib.asynccontextmanager
-async def _in_terminal(args: argparse.Namespace, url: str) -> AsyncGenerator[None]:
-    """Print the URL and open it."""
-    print(url, flush=True)
-    _report(f"serving the dashboard of cluster {args.name!r} until Ctrl-C or the cluster stops")
-    with contextlib.nullcontext() if args.no_open else browser.opened(url):
-        yield
+async def _in_terminal(args: argparse.Namespace) -> None:
+    """Print the URL, open it, and serve until the cluster stops."""
+    async with serving(args.name, args.port) as access:
+        print(access.url, flush=True)
+        _report(f"serving the dashboard of cluster {args.name!r} until Ctrl-C or the cluster stops")
+        with contextlib.nullcontext() if args.no_open else browser.opened(access.url):
+            await _cluster_ended(args)
+    _report(f"cluster {args.name!r} has stopped, and so has its dashboard")
 
 
-@contextlib.asynccontextmanager
-async def _as_service(args: argparse.Namespace, url: str) -> AsyncGenerator[None]:
-    """Offer the URL to other commands, and respond to the container's health checks."""
-    async with published.offering(args.name, url), contextlib.AsyncExitStack() as stack:
+async def _as_service(args: argparse.Namespace, forwarded: tuple[str, int]) -> None:
+    """Serve until the cluster is deleted; offer the URL, and respond to health checks."""
+    await _cluster_started(args)
+    async with contextlib.AsyncExitStack() as stack:
+        server = serving(args.name, args.port, args.address, forwarded)
+        access = await stack.enter_async_context(server)
+        key = tokens.stored_key(args.name)
+        offer = published.Offer(args.name, access.url)
+        await offer.open()
+        stack.callback(offer.close)
         if path := os.environ.get(HEALTH_VARIABLE):
             is_ready = await stack.enter_async_context(health_server(path))
             is_ready.set()
         hint = f"'{suggest('ui')}' prints its URL with the token"
         _report(f"serving the dashboard at {args.published}; {hint}")
-        yield
+        while _exists(args.name) and tokens.stored_key(args.name) == key:
+            if offer.is_missing and await _responds(args):
+                await offer.open()
+            await asyncio.sleep(POLL_S)
+    _report(f"the dashboard has stopped, because cluster {args.name!r} or its key was deleted")
+
+
+async def _cluster_started(args: argparse.Namespace) -> None:
+    """Return when the cluster responds; raises UsageError if it does not exist."""
+    is_reported = False
+    while not await _responds(args):
+        if not _exists(args.name):
+            await fetch_status(args)  # raises the error that says how to start one
+        if not is_reported:
+            _report(f"waiting for cluster {args.name!r} to start")
+            is_reported = True
+        await asyncio.sleep(POLL_S)
+
+
+async def _responds(args: argparse.Namespace) -> bool:
+    try:
+        await fetch_status(args)
+    except (PodwireError, OSError):
+        return False
+    return True
+
+
+def _exists(cluster: str) -> bool:
+    """Return whether the cluster has its credentials, which it keeps while it is stopped."""
+    return tokens.key_path(cluster).parent.is_dir()
 
 
 async def _cluster_ended(args: argparse.Namespace) -> None:

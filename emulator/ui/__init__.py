@@ -2,7 +2,7 @@
 
 ``server`` checks each request with ``access``, and passes it to the API ``proxy`` or the map's
 ``routes``, which run ``actions`` and ``probes``; ``commands`` validates their input.  ``browser``
-and ``published`` hand the URL with its token to the user.
+and ``published`` hand the URL to the user, with the token that ``tokens`` derives.
 
 For Compose's map, ``published`` passes that URL to later ``podwire ui`` commands over a Unix
 socket.

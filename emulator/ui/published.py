@@ -16,31 +16,48 @@ from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.host.sockets.listener import UnixListener
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from pathlib import Path
 
 SOCKET: Final = "ui.url"
 
 
-@contextlib.asynccontextmanager
-async def offering(cluster: str, url: str) -> AsyncGenerator[None]:
-    """Offer the URL; raises UsageError if the cluster already has a published dashboard."""
+class Offer:
+    """The socket at which a published dashboard offers its URL."""
 
-    def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(url.encode())
+    def __init__(self, cluster: str, url: str) -> None:
+        self._cluster = cluster
+        self._url = url
+        self._listening = contextlib.ExitStack()
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether the socket is gone; a cluster that restarts may remove all its sockets."""
+        return not _socket_of(self._cluster).exists()
+
+    async def open(self) -> None:
+        """Create the socket; raises UsageError if the cluster has another published dashboard."""
+        self.close()
+        listener = UnixListener(str(_socket_of(self._cluster)), 0o600)
+        server = await asyncio.start_unix_server(self._send, sock=listener.socket)
+        self._listening.callback(server.close)
+        self._listening.callback(listener.unlink)
+
+    def close(self) -> None:
+        """Remove the socket."""
+        self._listening.close()
+
+    def _send(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(self._url.encode())
         writer.close()
 
-    listener = UnixListener(str(ClusterDirectory(cluster).sockets / SOCKET), 0o600)
-    server = await asyncio.start_unix_server(send, sock=listener.socket)
-    try:
-        yield
-    finally:
-        listener.unlink()
-        server.close()
+
+def _socket_of(cluster: str) -> Path:
+    return ClusterDirectory(cluster).sockets / SOCKET
 
 
 async def find_url(cluster: str) -> str:
     """Return the URL of the cluster's published dashboard, or "" if it has none."""
-    path = ClusterDirectory(cluster).sockets / SOCKET
+    path = _socket_of(cluster)
     try:
         async with asyncio.timeout(HANGING_AFTER_S):
             reader, writer = await asyncio.open_unix_connection(path)

@@ -26,6 +26,7 @@ from podwire.emulator.ui.actions import act
 from podwire.emulator.ui.probes import trace_in
 from podwire.emulator.ui.proxy import Proxy
 from podwire.emulator.ui.routes import MapRoutes, status_error, too_many
+from podwire.emulator.ui.tokens import token_for
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 # Requests in progress that have the token, including streams.
 MAX_REQUESTS: Final = 256
 SHUTDOWN_TIMEOUT_S: Final = 1.0
-TOKEN_BYTES: Final = 24
 
 
 class Handler:
@@ -146,7 +146,7 @@ async def serving(
             f"choose another {option}, or omit it"
         ) from None
     host, port = published or listener.getsockname()
-    access = Access(port, os.urandom(TOKEN_BYTES).hex(), host)
+    access = Access(port, token_for(cluster, host, port), host)
     handler = Handler(cluster, access)
     # aiohttp quotes malformed requests in its log, and they may contain the token.
     silent = logging.getLogger(__name__)

@@ -188,6 +188,13 @@ class Page:
         await self.call("Runtime.evaluate", expression="location.reload()")
         await self._until_replaced(previous)
 
+    @contextlib.asynccontextmanager
+    async def reloading_itself(self) -> AsyncIterator[None]:
+        """Wait at the block's end until the page has opened a new document."""
+        previous = self._document
+        yield
+        await self._until_replaced(previous)
+
     async def _until_replaced(self, previous: str) -> None:
         await until(lambda: self._document != previous, "a new document opens", WAIT_S)
         await self.until("document.readyState === 'complete'")

@@ -55,10 +55,10 @@ class Ui:
 
 
 @contextlib.contextmanager
-def running_ui(podwire: Podwire) -> Iterator[Ui]:
+def running_ui(podwire: Podwire, *options: str) -> Iterator[Ui]:
     """Start ``podwire ui --no-open``, and interrupt it afterwards."""
     with subprocess.Popen(
-        [sys.executable, "-m", "podwire", "ui", "--name", podwire.name, "--no-open"],
+        [sys.executable, "-m", "podwire", "ui", "--name", podwire.name, "--no-open", *options],
         env=podwire.env,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -1,6 +1,6 @@
 // Starts the dashboard: shows the view that the address names.
 
-import { isAdmitted } from "./api/client.js";
+import { isAdmitted, watchToken } from "./api/client.js";
 import { h, isShortcut } from "./view/elements.js";
 import { makeFrame } from "./view/frame.js";
 import { currentRoute } from "./view/links.js";
@@ -33,8 +33,8 @@ function show() {
 
 function explainToken() {
   const text =
-    "This page needs a token. Open the URL that “podwire ui” printed in its terminal, " +
-    "or run “podwire ui” again.";
+    "This page needs a token, and each new cluster has a new one. Open the URL that “podwire ui” " +
+    "prints. Under Docker Compose, run “docker compose exec ui podwire ui”.";
   frame.main.replaceChildren(h("section", {}, h("h1", {}, "Token required"), notice(text)));
 }
 
@@ -48,6 +48,8 @@ addEventListener("keydown", (event) => {
 restoreTheme();
 runAges();
 if (await isAdmitted()) {
+  // The new page uses the token that another tab has stored since, or explains how to get one.
+  watchToken(() => location.reload());
   addEventListener("hashchange", show);
   show();
 } else {

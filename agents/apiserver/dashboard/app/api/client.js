@@ -5,6 +5,11 @@ import { transmit } from "./transport.js";
 
 // This file is at ui/api/ of the API's root, below whatever prefix a proxy has.
 const ROOT = new URL("../../", import.meta.url);
+const PING = "livez/ping";
+const UNAUTHORIZED = 401;
+
+/** @type {(() => void) | null} */
+let onRejected = null;
 
 /** A refusal, in the API's words; `isAway` if the API server did not answer at all. */
 export class ApiError extends Error {
@@ -49,6 +54,7 @@ export async function send(method, path, { body, type, signal, accept = "applica
     if (signal?.aborted) throw error;
     throw new ApiError(0, "No connection to the API server.", true);
   }
+  if (response.status === UNAUTHORIZED && path !== PING) checkToken();
   if (!response.ok) throw await errorOf(response);
   return response;
 }
@@ -63,17 +69,35 @@ export async function request(method, path, options) {
   }
 }
 
+/** Whether the server rejects this page's token, or its lack of one. */
+async function isRejected() {
+  try {
+    await send("GET", PING, { accept: "*/*" });
+    return false;
+  } catch (error) {
+    return error instanceof ApiError && error.code === UNAUTHORIZED;
+  }
+}
+
+/** Calls `listener` once, when the server no longer accepts this page's token. */
+export function watchToken(listener) {
+  onRejected = listener;
+}
+
+/** Examines a refusal, which may also be the API server's, behind `podwire ui`. */
+async function checkToken() {
+  if (!onRejected || !token() || !(await isRejected())) return;
+  onRejected?.();
+  onRejected = null;
+}
+
 /** Whether the server accepts this page's token, or needs none; true if it does not respond. */
 export async function isAdmitted() {
-  try {
-    await send("GET", "livez/ping", { accept: "*/*" });
-  } catch (error) {
-    if (error instanceof ApiError && error.code === 401) {
-      if (!token()) return false;
-      // It may be left from an earlier server on this port.
-      forgetToken();
-      return isAdmitted();
-    }
+  if (await isRejected()) {
+    if (!token()) return false;
+    // It may be left from an earlier cluster on this port.
+    forgetToken();
+    return isAdmitted();
   }
   keepToken();
   return true;
