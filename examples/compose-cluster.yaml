@@ -1,4 +1,5 @@
 # The cluster file for compose.yaml: the machines of the Calico tutorial, on one network segment.
+# To apply an edit to a running cluster, run "docker compose restart"; "up" does not notice it.
 apiVersion: podwire.dev/v1alpha1
 kind: Cluster
 name: podwire

@@ -79,7 +79,7 @@ def readable(mount: str, origin: str) -> str:
 
 def _with_readable_path(argument: str) -> str:
     if argument in FILES:
-        return readable(argument, FILES[argument])
+        return _in_examples(readable(argument, FILES[argument]), FILES[argument])
     option, _, path = argument.partition("=")
     if option == "--network" and path.endswith(".py") and not os.path.exists(path):
         directory, _, rest = os.path.normpath(path).partition("/")
@@ -90,6 +90,18 @@ def _with_readable_path(argument: str) -> str:
             )
         return f"{option}={readable(f'{EXAMPLES}/{rest}', path)}"
     return argument
+
+
+def _in_examples(mount: str, origin: str) -> str:
+    """Return a file's path in the directory's mount, unless the user has mounted another file.
+
+    The mount of a single file keeps the old content after an editor has replaced the file.
+    """
+    path = EXAMPLES + origin.removeprefix("examples")
+    try:
+        return path if os.path.samefile(mount, path) else mount
+    except OSError:
+        return mount
 
 
 def _prepare_tests() -> None:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
+import contextlib
 import os
+import sys
 import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
+from podwire.emulator.base.files.textfile import STDIN, read_text_file
+from podwire.emulator.cli.components.cluster_options import given_settings, plan_with, request_with
 from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
 from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
-from podwire.emulator.cluster.spec.cluster_file import stated_text
+from podwire.emulator.cluster.spec.cluster_file import parse_cluster_file, stated_text
 from podwire.emulator.cluster.spec.shared_settings import (
     DEFAULT_SETTINGS,
     SharedSettings,
@@ -26,7 +29,6 @@ from podwire.emulator.cluster.state.settings_file import last_settings, read_set
 from podwire.emulator.host.control.client import ServerClient
 
 if TYPE_CHECKING:
-    import argparse
     import logging
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
@@ -41,7 +43,7 @@ class Adoption:
     """The ``settings`` and the ``plan`` of a node's cluster.  All methods can raise UsageError."""
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self._name, self._given = given_settings(args)
+        self._name, self._given = _given_to_node(args)
         self._is_open: bool = args.is_open
         self._directory = cluster_directory(self._name)
         self._last_read = read_settings(self._directory)
@@ -158,7 +160,8 @@ class Adoption:
         return stored
 
     def _adopted(self) -> SharedSettings:
-        settings = self._given.adopting(self._stored or DEFAULT_SETTINGS)
+        plane = self._stored or DEFAULT_SETTINGS
+        settings = _without_unapplied_edit(self._given, plane).adopting(plane)
         access = settings.etcd_access
         if access.user and access != self._given.etcd_access:
             in_file = stated_text(settings.text, "etcd", "password") or ""
@@ -211,6 +214,44 @@ class Adoption:
                     "running with the same PODWIRE_HOME and cluster name?"
                 )
             await asyncio.sleep(POLL_S)
+
+
+def _given_to_node(args: argparse.Namespace) -> tuple[str, SharedSettings]:
+    """Call ``given_settings``, but omit the control plane's file if it has become unusable."""
+    try:
+        return given_settings(args)
+    except UsageError as error:
+        name, given = given_settings(argparse.Namespace(**{**vars(args), "file": None}))
+        plane = last_settings(cluster_directory(name))
+        if plane is None or not _is_stored_file(args.file, plane):
+            raise
+        warning = f"{error}; using the content that the control plane started with"
+        print(f"podwire: warning: {warning}", file=sys.stderr, flush=True)
+        return name, given
+
+
+def _is_stored_file(path: str | None, plane: SharedSettings) -> bool:
+    if path in (None, STDIN) or plane.text is None:
+        return False
+    return os.path.realpath(str(path)) == plane.file
+
+
+def _without_unapplied_edit(given: SharedSettings, plane: SharedSettings) -> SharedSettings:
+    """Omit the node's file if it is the control plane's, which has not applied its last edit.
+
+    An edit of only ``nodes`` is kept: a new entry concerns only its node, which can use it at once.
+    """
+    if given.text == plane.text or not _is_stored_file(given.file, plane):
+        return given
+    with contextlib.suppress(UsageError):
+        ours, theirs = (parse_cluster_file(each.text) for each in (given, plane))
+        if ours.pop("nodes", None) != theirs.pop("nodes", None) and ours == theirs:
+            request_with(None, plane._replace(text=given.text), is_open=False).spec()
+            return given._replace(
+                network=given.network or plane.network,
+                ip_family=given.ip_family or plane.ip_family,
+            )
+    return given._replace(file=None, text=None, topology=None)
 
 
 def _network_of(settings: SharedSettings) -> tuple[object, ...]:

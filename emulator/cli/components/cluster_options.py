@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import sys
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents import networks
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.real_time import require_linux
@@ -65,6 +67,7 @@ def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = Fals
 
 def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
     """Return the cluster's name, and the settings on the command line."""
+    _check_network_option(args.network)
     text = read_file(args.file)
     endpoints = () if args.etcd_endpoints is None else _endpoints(args.etcd_endpoints)
     # A component restarts by executing its command again, and then needs the password.
@@ -101,9 +104,24 @@ def _shared_topology(fields: dict[str, Any] | None) -> dict[str, Any] | None:
     return {**fields, "text": text}
 
 
-def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterPlan:
-    """Return the plan of a cluster whose components are started one by one; writes nothing."""
-    request = Request(
+def network_option() -> str:
+    """Return the name under which the user has set ``--network``."""
+    is_in_compose = os.environ.get("PODWIRE_COMPOSE_SERVICE") == "controlplane"
+    return "PODWIRE_NETWORK" if is_in_compose else "--network"
+
+
+def _check_network_option(network: str | None) -> None:
+    """Raise UsageError with the option's name, so that the cluster file is not blamed."""
+    try:
+        if network:
+            networks.load(network)
+    except UsageError as error:
+        raise UsageError(f"{network_option()}: {str(error).removeprefix('network: ')}") from None
+
+
+def request_with(name: str | None, settings: SharedSettings, *, is_open: bool) -> Request:
+    """Return the request for a cluster with these settings."""
+    return Request(
         settings.text,
         name,
         network=settings.network,
@@ -113,8 +131,12 @@ def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterP
         ip_family=settings.ip_family,
         topology=settings.topology,
     )
+
+
+def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterPlan:
+    """Return the plan of a cluster whose components are started one by one; writes nothing."""
     with name_file_in_errors(settings.file):
-        spec = request.spec()
+        spec = request_with(name, settings, is_open=is_open).spec()
     _reject_real_control_plane(spec.name)
     if spec.image_source:
         require_linux("a cluster with real images")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import errno
 import os
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.control_methods import ServerMethod
 from podwire.emulator.cli.components.cluster_options import add_cluster_options, place_components
+from podwire.emulator.cli.components.file_watch import files_of, watch_files
 from podwire.emulator.cli.components.foreground import (
     check_ip,
     join_cluster,
@@ -69,9 +71,22 @@ def run(args: argparse.Namespace) -> int:
                 plan, settings = _with_ports(plan, resumption.settings, has_others=has_others)
                 config = _prepare(plan, settings, listen_host)
             resumption.log_change(env.log)
-            await _serve(plan, config, env)
+            async with asyncio.TaskGroup() as group:
+                watch = group.create_task(restart_on_request(env, switch), name="files")
+                await _serve(plan, config, env)
+                watch.cancel()
+
+        async def restart_on_request(env: RoleEnv, switch: FaultSwitch) -> None:
+            reason = await watch_files(files_of(args, resumption.settings), plan, switch, env.log)
+            env.log.warning("%s; restarting", reason)
+            switch.restart(() if args.file else _kept_file(resumption.settings))
 
         return run_in_terminal(component, "controlplane", directory, args.command_line)
+
+
+def _kept_file(settings: SharedSettings) -> list[str]:
+    """Return the argument without which a restart would resume with the file's stored text."""
+    return [settings.file] if settings.file and os.path.isfile(settings.file) else []
 
 
 def _with_ports(

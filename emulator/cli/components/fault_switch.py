@@ -30,10 +30,11 @@ from podwire.emulator.cluster.supervisor.slowness import run_s
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.cluster.state.directory import ClusterDirectory
     from podwire.emulator.cluster.state.start_records import Phase
+    from podwire.emulator.host.control.supervisor_messages import Edit
     from podwire.emulator.net.faults import ProcessFault
 
 MAX_REQUEST_BYTES: Final = 1024
@@ -111,6 +112,11 @@ class FaultSwitch:
             listener.close()
         self._remove_switches()
         self._record_end("failed" if isinstance(error, Exception) else "stopped")
+
+    def record_files(self, files: Mapping[str, Edit | None]) -> None:
+        """Record the files that a restart would read again, with their edits."""
+        for recorder in self._recorders:
+            recorder.remember_files(files)
 
     def _record_end(self, phase: Phase) -> None:
         for recorder in self._recorders:

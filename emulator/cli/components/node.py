@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NoReturn
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components.adoption import Adoption
 from podwire.emulator.cli.components.cluster_options import add_cluster_options
+from podwire.emulator.cli.components.file_watch import files_of, watch_files
 from podwire.emulator.cli.components.foreground import (
     check_ip,
     join_cluster,
@@ -96,7 +97,8 @@ def run(args: argparse.Namespace) -> int:
 
             record_own_node(OwnNode(plan.spec.name, name))
             try:
-                await _serve(args, adoption, NodeRequest(name, ip, host), registry, env, restart)
+                request = NodeRequest(name, ip, host)
+                await _serve(args, adoption, request, registry, env, switch, restart)
             except (PodwireError, OSError, ExceptionGroup):
                 if args.underlay is None and host and has_lost(host, plan.api_host):
                     restart(f"the host address {host} was lost during the start")
@@ -131,13 +133,14 @@ async def _serve(
     request: NodeRequest,
     registry: NodeRegistry,
     env: RoleEnv,
+    switch: FaultSwitch,
     restart: Callable[[str], NoReturn],
 ) -> None:
     """Run the node, and restart it when its host address or its settings are outdated."""
     from podwire.emulator.cluster.components.separate_node import SeparateNode
 
     await adoption.settle(args.wait, env.log)
-    plan = adoption.plan
+    plan, files = adoption.plan, files_of(args, adoption.settings)
     if _underlay(plan, args.underlay) != request.host:
         restart(f"the route to the API server at {plan.api_host} has another source address")
     separate = SeparateNode(plan, request, registry)
@@ -147,6 +150,8 @@ async def _serve(
     async with asyncio.TaskGroup() as group:
         group.create_task(separate.run(node, certificate, args.show, env), name="node")
         watches = [group.create_task(adoption.until_outdated(env.log), name="node.settings")]
+        edits = watch_files(files, plan, switch, env.log)
+        watches.append(group.create_task(edits, name="node.files"))
         if args.underlay is None and request.host is not None:
             moved = until_moved(request.host, plan.api_host)
             watches.append(group.create_task(moved, name="node.address"))

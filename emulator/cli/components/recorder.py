@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.cli.components.host_identity import address_towards
 from podwire.emulator.cli.components.launch import has_option, names_at, own_container, own_launch
+from podwire.emulator.cluster.client.edits import FILES_FIELD
 from podwire.emulator.cluster.client.outages import FROZEN_AFTER_S, lost_address
 from podwire.emulator.cluster.state.start_records import (
     HEARTBEAT_S,
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.cluster.state.start_records import AddressState, Phase, RecordFiles
+    from podwire.emulator.host.control.supervisor_messages import Edit
 
 # The fields of a status that remain true while the component does not respond.
 LASTING_FIELDS: Final = (
@@ -60,7 +62,8 @@ class Recorder:
         threading.Thread(target=self._beat, name="heartbeat", daemon=True).start()
 
     def _continue_from(self, earlier: StartRecord) -> None:
-        record = self._record._replace(status=earlier.status, resumed_at=time.time())
+        status = {key: value for key, value in earlier.status.items() if key != FILES_FIELD}
+        record = self._record._replace(status=status, resumed_at=time.time())
         if _is_same_container(record.launch, earlier.launch):
             record = record._replace(launch=earlier.launch, address=earlier.address)
         elif isinstance(record.launch, Terminal) and isinstance(earlier.launch, Terminal):
@@ -74,7 +77,13 @@ class Recorder:
         # The address of --server can be a hostname, or that of a proxy.
         address = status["underlay"] if _is_own(status["underlay"]) else self._record.address
         lasting = {key: status[key] for key in LASTING_FIELDS if key in status}
+        if FILES_FIELD in self._record.status:
+            lasting[FILES_FIELD] = self._record.status[FILES_FIELD]
         self._update(status=lasting, address=address)
+
+    def remember_files(self, files: Mapping[str, Edit | None]) -> None:
+        """Store the files that the component started from, with their edits."""
+        self._update(status={**self._record.status, FILES_FIELD: files})
 
     def close(self, phase: Phase) -> None:
         """Record why the component ends, and release the lock."""

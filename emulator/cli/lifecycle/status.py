@@ -27,6 +27,7 @@ from podwire.emulator.cli.lifecycle.health import (
 )
 from podwire.emulator.cli.lifecycle.missing_network import correct_advice
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.client.edits import describe_edits
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.storage_health import disk_faults
 from podwire.emulator.cluster.client.topology import active_faults, events_of
@@ -261,6 +262,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     ]
     faults += status["faults"]
     faults += status.get("leftovers", ())
+    edits = (edit for entry in components for edit in entry.get("edits", ()))
+    faults += describe_edits(edits, Path(status["directory"]))
     if faults:
         print("", *map(printable, faults), sep="\n")
     print(f"\nkubeconfig: {status['kubeconfig']}")

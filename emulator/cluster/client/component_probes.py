@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.edits import FILES_FIELD
 from podwire.emulator.cluster.client.outages import ended, outage_of, refusing_etcd
 from podwire.emulator.cluster.state.start_records import RecordFiles
 from podwire.emulator.cluster.state.switches import ask, etcd_switches, find_etcd_switch
@@ -57,6 +58,9 @@ async def probe(name: str, switch: Path, control: Path | None, timeout_s: float)
     entry: dict[str, Any] = {"name": name, **_DEFAULTS}
     if seen:
         entry |= {**seen.record.status, "pid": 0 if has_exited(outage) else seen.record.pid}
+        edits = [*filter(None, entry.pop(FILES_FIELD, {}).values())]
+        if edits and seen.is_alive:
+            entry["edits"] = edits
     elif not response:
         outage = _outage_without_record(name, switch)
     entry |= response or {}

@@ -67,6 +67,8 @@ def ended(name: str, state: OutageState, launch: Terminal | Container | None) ->
         outage = _outage(state, problem, advice, Command(launch.engine, ("start", container)))
         if launch.service == name:
             outage["recreate"] = str(launch.compose("up", "-d", "--no-deps", name))
+        elif state == "stopped" and launch.service == name.rpartition("-")[0] != "":
+            outage["is_replica"] = True
         return outage
     return _outage(state, problem, f"Start {name} again the way it was started before")
 

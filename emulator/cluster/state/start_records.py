@@ -66,7 +66,9 @@ class Container(NamedTuple):
     def compose(self, *arguments: str) -> Command:
         """Return a Compose command for its project."""
         project = ("-p", self.project) if self.project else ()
-        return Command(f"{self.engine} compose", (*project, *arguments))
+        # "podman compose" exists only since Podman 4.7.
+        program = "podman-compose" if self.engine == "podman" else f"{self.engine} compose"
+        return Command(program, (*project, *arguments))
 
 
 class StartRecord(NamedTuple):

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Literal, NotRequired, TypedDict
 
+from podwire.emulator.base.commands import Command
+
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
 
@@ -35,6 +37,20 @@ class Outage(TypedDict):
     recreate: NotRequired[str]
     # The Node object that remains of a node without a process.
     node_name: NotRequired[str]
+    # Whether it is a replica of a Compose service, which scaling down stops and removes.
+    is_replica: NotRequired[bool]
+
+
+class Edit(TypedDict):
+    """A change of a file that a separately started component has not applied."""
+
+    # "cluster file" or "network file", and its path.
+    kind: str
+    file: str
+    # Why the file cannot be used, or "".
+    error: str
+    # What else the user should know before applying it, or "".
+    note: str
 
 
 class ProgramStatus(TypedDict):
@@ -72,6 +88,7 @@ class ComponentStatus(_AsNumber, total=False):
     pause_s: float
     # Only without a supervisor, and only while it lasts.
     outage: Outage
+    edits: list[Edit]
 
     # Only in a cluster on many machines: the machine that runs it.  If that is another one, ``pid``
     # is 0, and ``remote_pid`` is its process there.
@@ -227,6 +244,16 @@ def remedy_of(outage: Outage) -> str:
     return ": ".join(filter(None, (outage["advice"], outage["command"])))
 
 
+def replica_remedy(outage: Outage, node: str) -> str:
+    """Return the advice for a stopped replica, whose container has most likely been removed."""
+    return (
+        f"If you scaled the node away, delete its Node object (if you only stopped its container: "
+        f"{outage['command']}): {Command('kubectl delete node', (node,))}"
+    )
+
+
 def describe_outage(name: str, outage: Outage) -> str:
     """Return a component's problem and its remedy, on one line."""
-    return f"{name} {outage['problem']}. {remedy_of(outage)}"
+    is_listed_replica = outage.get("is_replica") and "node_name" in outage
+    remedy = replica_remedy(outage, outage["node_name"]) if is_listed_replica else remedy_of(outage)
+    return f"{name} {outage['problem']}. {remedy}"

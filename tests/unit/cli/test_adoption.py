@@ -67,6 +67,43 @@ async def test_the_settings_of_a_stopped_control_plane_are_adopted(options, node
     assert spec.etcd_endpoints == ("http://e:1",)
 
 
+@pytest.mark.parametrize(
+    ("edited", "nodes"),
+    [
+        ("network: {type: gossip}\nnodes: 3", 5),
+        ("network: {type: flannel, podCIDR: 10.9.0.0/16}\nnodes: 3", 5),
+        (FILES["flannel"] + "  # a comment", 5),
+        ("network: {type: flannel}\nnodes: many", 5),
+        ("network: {", 5),
+        (None, 5),
+        ("network: {type: flannel}\nnodes: 3", 3),
+    ],
+)
+def test_a_new_node_takes_only_the_nodes_from_an_unapplied_edit(edited, nodes) -> None:
+    control_plane_ran("flannel --network calico")
+    Path("flannel").unlink()
+    if edited is not None:
+        Path("flannel").write_text(edited)
+    adopted = Adoption(parse("flannel"))
+    asyncio.run(adopted.settle(0, LOG))
+    assert (adopted.plan.spec.network.name, len(adopted.plan.nodes)) == ("calico", nodes)
+
+
+def test_an_unusable_file_of_only_the_node_is_rejected() -> None:
+    control_plane_ran("flannel")
+    with pytest.raises(UsageError, match="missing: No such file"):
+        Adoption(parse("missing"))
+
+
+@pytest.mark.parametrize(
+    ("service", "name"), [("", "--network"), ("controlplane", "PODWIRE_NETWORK")]
+)
+def test_an_unknown_network_is_blamed_on_its_option(monkeypatch, service, name) -> None:
+    monkeypatch.setenv("PODWIRE_COMPOSE_SERVICE", service)
+    with pytest.raises(UsageError, match=f"^{name}: 'callico' is not a known network"):
+        control_plane_ran("plain --network callico")
+
+
 def test_the_topology_is_adopted_without_its_file() -> None:
     Path("graph").write_text("topology: {file: lab}")
     Path("lab").write_text("nodes 3\nlink 0 2")

@@ -37,3 +37,20 @@ def test_a_copy_replaces_only_an_unreadable_file_that_seems_unchanged(
     copy.unlink()
     with pytest.raises(SystemExit, match=r"`chmod -R a\+rX examples`$"):
         entrypoint.readable(*arguments)
+
+
+def test_the_cluster_file_is_read_through_its_directory_unless_it_is_overridden(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mount, original = tmp_path / "cluster.yaml", tmp_path / "compose-cluster.yaml"
+    commands: list[list[str]] = []
+    monkeypatch.setattr(entrypoint, "EXAMPLES", str(tmp_path))
+    monkeypatch.setattr(entrypoint, "FILES", {str(mount): "examples/compose-cluster.yaml"})
+    monkeypatch.setattr("os.execvp", lambda _, command: commands.append(command))
+    original.write_text("nodes: 2")
+    mount.hardlink_to(original)
+    entrypoint.main(["podwire", str(mount)])
+    mount.unlink()
+    mount.write_text("nodes: 2")
+    entrypoint.main(["podwire", str(mount)])
+    assert commands == [["podwire", str(original)], ["podwire", str(mount)]]

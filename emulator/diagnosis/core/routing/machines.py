@@ -24,7 +24,12 @@ from podwire.emulator.diagnosis.core.model.obstacle import (
     listed,
 )
 from podwire.emulator.diagnosis.core.views.places import is_router
-from podwire.emulator.host.control.supervisor_messages import AFTER_DEMO, has_exited, remedy_of
+from podwire.emulator.host.control.supervisor_messages import (
+    AFTER_DEMO,
+    has_exited,
+    remedy_of,
+    replica_remedy,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -140,6 +145,8 @@ def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
         alternatives.append(f"{advice}: {outage['recreate']}")
     node = outage.get("node_name", name)
     if has_exited(outage) and evidence.get("Node", node) is not None:
+        if outage.get("is_replica"):
+            return replica_remedy(outage, node)
         delete = Command("kubectl delete node", (node,))
         alternatives.append(f"if you removed the node on purpose: {delete}")
     elif has_exited(outage) and evidence.api_error and name not in _SERVER_LABELS:

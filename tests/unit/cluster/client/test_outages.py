@@ -84,6 +84,21 @@ def test_only_a_dedicated_service_can_be_recreated() -> None:
     assert "recreate" not in ended("node-2", "stopped", REPLICA)
 
 
+def test_podman_gets_its_own_compose_program() -> None:
+    outage = ended("kube-1", "stopped", SERVICE._replace(engine="podman"))
+    assert outage["recreate"] == "podman-compose -p p up -d --no-deps kube-1"
+
+
+@pytest.mark.parametrize(
+    ("state", "command"),
+    [("stopped", "kubectl delete node node-2"), ("killed", "docker start p-node-2")],
+)
+def test_only_a_replica_that_has_stopped_was_scaled_away(state: Any, command: str) -> None:
+    outage = ended("node-2", state, REPLICA)
+    outage["node_name"] = "node-2"
+    assert describe_outage("node-2", outage).endswith(f": {command}")
+
+
 def test_the_advice_names_what_the_command_needs() -> None:
     assert ended("a", "killed", TERMINAL)["advice"] == "Start a again in a terminal"
     assert (

@@ -113,7 +113,7 @@ def test_a_slow_machine_breaks_nothing_even_if_it_missed_the_deadline() -> None:
 
 
 def test_without_a_supervisor_a_registered_node_may_have_been_removed_on_purpose() -> None:
-    outage = ended("node-1", "stopped", Container("docker", "ab", "p-node-1", service="node"))
+    outage = ended("node-1", "stopped", Container("docker", "ab", "p-node-1"))
     fields = {"outages": {"node-1": outage}, "is_supervised": False, "topology": Topology()}
     assert obstacles(cluster("node-0", **fields))[0].finding.remedy == (
         "Start the container of node-1, and read 'docker logs p-node-1' if it exits again: "
@@ -127,6 +127,18 @@ def test_without_a_supervisor_a_registered_node_may_have_been_removed_on_purpose
         "  Start the container of node-1, and read 'docker logs p-node-1' if it exits again.",
         "  If you removed the node on purpose:",
         "  kubectl delete node node-1",
+    ]
+
+
+def test_a_stopped_replica_was_most_likely_scaled_away() -> None:
+    outage = ended("node-1", "stopped", Container("docker", "ab", "p-node-1", service="node"))
+    fields = {"outages": {"node-1": outage}, "is_supervised": False, "topology": Topology()}
+    finding = obstacles(cluster("node-0", objects=[node_object("node-1")], **fields))[0].finding
+    assert remedy_lines(finding, "> ") == [
+        "> kubectl delete node node-1",
+        "  If you scaled the node away, delete its Node object.",
+        "  If you only stopped its container:",
+        "  docker start p-node-1",
     ]
 
 
