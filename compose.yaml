@@ -177,7 +177,8 @@ services:
       kube-1: {condition: service_healthy}
     networks: [segment]
 
-  # Prints the commands to type next.  It starts last, so "up -d" returns when the others are ready.
+  # Shows how a packet travels, and the commands to type next.  It starts last, so "up -d" returns
+  # when the others are ready.
   welcome:
     <<: [*image, *unprivileged]
     environment:
@@ -185,6 +186,17 @@ services:
       PODWIRE_COMPOSE_SERVICE: welcome
       API_HOST: ${PODWIRE_HOST:-127.0.0.1}
       API_PORT: ${PODWIRE_API_PORT:-6443}
+      # A change of the network recreates this container, so that it shows the new one.
+      NETWORK: ${PODWIRE_NETWORK:-}
+      # The printed "up" commands repeat these, because a variable that "up" lacks is reset.
+      KEEP_PODWIRE_IMAGE: ${PODWIRE_IMAGE:-}
+      KEEP_PODWIRE_SUBNET: ${PODWIRE_SUBNET:-}
+      KEEP_PODWIRE_MTU: ${PODWIRE_MTU:-}
+      KEEP_PODWIRE_HOST: ${PODWIRE_HOST:-}
+      KEEP_PODWIRE_API_PORT: ${PODWIRE_API_PORT:-}
+      KEEP_PODWIRE_UI_PORT: ${PODWIRE_UI_PORT:-}
+      KEEP_PODWIRE_SHOW: ${PODWIRE_SHOW:-}
+      KEEP_PODWIRE_PROTOCOL_CPU_SECONDS: ${PODWIRE_PROTOCOL_CPU_SECONDS:-}
     depends_on:
       ui: {condition: service_healthy}
       kube-0: {condition: service_healthy}
@@ -197,16 +209,22 @@ services:
         [ "$$container" != podman ] || compose="podman-compose --profile tests"
         compose="$$compose$${PODWIRE_COMPOSE_PROJECT:+ -p $$PODWIRE_COMPOSE_PROJECT}"
         [ "$$API_HOST" != 0.0.0.0 ] || API_HOST=127.0.0.1
-        # The DNS pods are the last part of the nodes' start.
-        podwire kubectl rollout status -n kube-system deployment/coredns --timeout=60s >/dev/null ||
-          echo "Cluster DNS is not ready. To see why: $$compose exec ui podwire diagnose"
-        # One of them may just have moved to the second node.
-        moved=$$(podwire kubectl get pods -n kube-system | sed -n 's/ .*Terminating.*//p')
-        [ -z "$$moved" ] || podwire kubectl wait -n kube-system --for=delete pod $$moved >/dev/null 2>&1
-        echo "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:"
-        echo "  $$compose exec ui podwire ui"
-        echo "  $$compose exec -T controlplane podwire kubeconfig --raw --server https://$$API_HOST:$$API_PORT > kubeconfig"
-        echo "  $$compose run --rm tests"
+        tour=podwire.emulator.cli.lifecycle.compose_welcome
+        if python3 -P -c "import importlib.util as u; u.find_spec('$$tour').name" 2>/dev/null; then
+          python3 -P -m $$tour "$$compose" "https://$$API_HOST:$$API_PORT"
+        else
+          # Before 0.7.0, an image lacks that module.
+          # The DNS pods are the last part of the nodes' start.
+          podwire kubectl rollout status -n kube-system deployment/coredns --timeout=60s >/dev/null ||
+            echo "Cluster DNS is not ready. To see why: $$compose exec ui podwire diagnose"
+          # One of them may just have moved to the second node.
+          moved=$$(podwire kubectl get pods -n kube-system | sed -n 's/ .*Terminating.*//p')
+          [ -z "$$moved" ] || podwire kubectl wait -n kube-system --for=delete pod $$moved >/dev/null 2>&1
+          echo "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:"
+          echo "  $$compose exec ui podwire ui"
+          echo "  $$compose exec -T controlplane podwire kubeconfig --raw --server https://$$API_HOST:$$API_PORT > kubeconfig"
+          echo "  $$compose run --rm tests"
+        fi
         # "up --wait" fails if a container exits.
         trap 'exit 0' TERM
         sleep infinity & wait

@@ -145,6 +145,12 @@ class Project:
         """Run a subcommand of podwire in a container."""
         return self.compose("exec", "-T", service, "podwire", *argv, check=check)
 
+    def welcome(self) -> str:
+        """Return the output of the service ``welcome``, once its last command is printed."""
+        logs = ("logs", "--no-log-prefix", "welcome")
+        wait_until("the commands are printed", lambda: " podwire heal " in self.compose(*logs).out)
+        return self.compose(*logs).out
+
     def kubectl(self, *argv: str) -> Done:
         return self.run("kubectl", *argv)
 

@@ -25,6 +25,7 @@ from tests.compose.project import (
 )
 from tests.support.net import compiled_copy
 from tests.support.ui import Ui
+from tests.support.welcome import suggested_commands
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -128,11 +129,8 @@ def test_up_builds_only_the_runtime_image(clone: Path) -> None:
 
 
 def test_the_printed_commands_work_in_another_terminal(project: Project) -> None:
-    def printed() -> list[str]:
-        return project.compose("logs", "--no-log-prefix", "welcome").out.splitlines()
-
-    wait_until("the commands are printed", lambda: len(printed()) >= 4)
-    _, show_map, write_kubeconfig, run_tests = printed()
+    """test_welcome.py pastes the others, which change the cluster."""
+    show_map, write_kubeconfig, run_tests, *_ = suggested_commands(project.welcome())
     script = f"""
         unset COMPOSE_PROJECT_NAME PODWIRE_IMAGE PODWIRE_SUBNET PODWIRE_HOST
         {show_map}

@@ -25,9 +25,10 @@ ERA_READERS: Final = {
 }
 ERA_IDENTIFIERS: Final = {"ERAS", "find_era", "KUBEADM_2018", "COREOS_2017"}
 SHARED_CODE: Final = ("emulator/", "agents/node/", "agents/node_base/", "agents/pod_network/node")
-# They choose a network as a user does: for the demo's clusters, and in the cluster files of people
-# who come from kind and k3d.
+# They choose a network as a user does: for the demo's clusters, in Compose's suggested commands,
+# and in the cluster files of people who come from kind and k3d.
 NETWORK_CHOOSERS: Final = {
+    "emulator/cli/lifecycle/compose_welcome.py",
     "emulator/cli/lifecycle/demo_overview.py",
     "emulator/cluster/spec/other_tools.py",
     "emulator/cluster/spec/kind_config/translation.py",

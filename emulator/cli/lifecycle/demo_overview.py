@@ -13,7 +13,6 @@ import os
 import shlex
 import shutil
 import sys
-import textwrap
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -21,29 +20,22 @@ from urllib.parse import urlsplit
 
 from podwire.agents.flannel.tools.demo import read_leases
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.text.tables import aligned
+from podwire.emulator.cli.lifecycle.demo_output import show, show_headers
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.host.sockets.socket_tables import sockets_of
 from podwire.emulator.net.addr import format_ip, unpack_ip
-from podwire.emulator.net.wire.dissection.dissector import HEADERS
-from podwire.emulator.net.wire.dissection.layer import OPAQUE
 from podwire.emulator.testing.cluster import Cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from podwire.emulator.cli.lifecycle.demo import Demo
     from podwire.emulator.host.control.routing_state import NodeEvent, Route
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
-    from podwire.emulator.net.wire.dissection.layer import Layer
     from podwire.emulator.testing.captured_packet import CapturedPacket
 
 CLIENT_NODE: Final = "node-0"
 RELAY_NODE: Final = "node-1"
 WEB_NODE: Final = "node-2"
-# Longer lines are wrapped.
-WIDTH: Final = 100
 
 _NEXT_COMMANDS: Final = (
     ("up --detach", "start a cluster of your own"),
@@ -112,7 +104,7 @@ def _show_processes(demo: Demo, status: ClusterStatus) -> None:
     ]
     for node in status["nodes"]:
         rows.append(_process_row(demo, node, "udp", node["vxlan_port"], node["carrier_port"]))
-    _show(aligned(rows))
+    show(aligned(rows))
 
 
 def _process_row(
@@ -130,7 +122,7 @@ def _process_row(
 async def _show_leases(demo: Demo, cluster: Cluster, status: ClusterStatus) -> None:
     leases = await read_leases(status["etcd"]["endpoints"])
     rows = [(key, json.loads(value)["PublicIP"], f"{ttl_s} s") for key, value, ttl_s in leases]
-    _show(aligned([("KEY", "HOLDER", "EXPIRES IN"), *sorted(rows, key=lambda row: row[1])]))
+    show(aligned([("KEY", "HOLDER", "EXPIRES IN"), *sorted(rows, key=lambda row: row[1])]))
     keys = {holder: key for key, holder, _ in rows}
     for node in map(cluster.node, cluster.nodes):
         subnet = await _subnet_of(cluster, node.name)
@@ -171,7 +163,7 @@ def _show_announcement(demo: Demo, packets: list[CapturedPacket], sender: str, b
     demo.require(block.endswith("/26"), f"the block {block} is not a /26")
     # If both peers connect at once, there is an OPEN on each connection.
     distinct = dict.fromkeys(map(str, messages[: messages.index(updates[0]) + 1]))
-    _show([f"Captured on {CLIENT_NODE}, from {WEB_NODE} ({sender}):", *distinct])
+    show([f"Captured on {CLIENT_NODE}, from {WEB_NODE} ({sender}):", *distinct])
 
 
 # -- gossip ---------------------------------------------------------------------------------------
@@ -203,8 +195,8 @@ async def _gossip(demo: Demo) -> None:
             demo.step(f"The link is still cut, but the request arrives: {RELAY_NODE} relays it")
             await _fetch_page(demo, cluster, web_ip)
             trace = await cluster.trace("client", "web:80")
-            _show([f"$ podwire trace --name {demo.name} client web:80"])
-            _show(line for line in trace.text.splitlines() if line)
+            show([f"$ podwire trace --name {demo.name} client web:80"])
+            show(line for line in trace.text.splitlines() if line)
             is_relayed = trace.delivered and any(hop.node == RELAY_NODE for hop in trace.hops)
             demo.require(is_relayed, f"the trace does not pass {RELAY_NODE}")
 
@@ -218,7 +210,7 @@ def _show_events(events: dict[str, list[NodeEvent]], since: float) -> None:
                 timeline.append((event.at, event.text))
             elif (event.kind, event.state) == ("route", "added"):
                 timeline.append((event.at, f"{node} now routes {event.prefix} via {event.via}"))
-    _show(f"{at - since:4.1f} s  {text}" for at, text in sorted(timeline))
+    show(f"{at - since:4.1f} s  {text}" for at, text in sorted(timeline))
 
 
 # -- all networks ---------------------------------------------------------------------------------
@@ -265,7 +257,7 @@ async def _show_route(demo: Demo, cluster: Cluster, via: str) -> None:
     """Print the route that the request takes."""
     route = await _wait_for_route(cluster, CLIENT_NODE, WEB_NODE, via)
     out = await _run(cluster, CLIENT_NODE, "ip", "route", "show", route.prefix)
-    _show(out.splitlines())
+    show(out.splitlines())
     demo.require(f" via {route.gateway} " in out, f"the route does not lead to {via}")
 
 
@@ -275,7 +267,7 @@ async def _show_sessions(cluster: Cluster) -> None:
         lambda sessions: {each.peer for each in sessions if each.up} == {RELAY_NODE, WEB_NODE},
     )
     rows = sorted((each.peer, each.address, each.protocol, each.state) for each in sessions)
-    _show(aligned([(f"PEER OF {CLIENT_NODE}", "ADDRESS", "PROTOCOL", "STATE"), *rows]))
+    show(aligned([(f"PEER OF {CLIENT_NODE}", "ADDRESS", "PROTOCOL", "STATE"), *rows]))
 
 
 async def _fetch_page(demo: Demo, cluster: Cluster, web_ip: str) -> CapturedPacket:
@@ -298,31 +290,12 @@ def _show_tunnel(
         nodes: f"# the nodes: {CLIENT_NODE} to {WEB_NODE}",
         pods: "# the pods: client to web",
     }
-    rows = []
-    for depth, layer in enumerate(HEADERS.packet(packet.data).walk()):
-        branch = "└ ".rjust(2 * depth) if depth else ""
-        addresses = layer.fields.get("src"), layer.fields.get("dst")
-        rows.append((branch + _layer_text(layer), notes.get(addresses, "")))
-    _show(aligned(rows))
+    show_headers(packet.data, notes)
     demo.require((packet.src, packet.dst) == nodes, "the outer addresses are not the nodes'")
     inner = packet.inner and (packet.inner.src, packet.inner.dst)
     demo.require(inner == pods, "the inner addresses are not the pods'")
 
 
-def _layer_text(layer: Layer) -> str:
-    if layer.protocol == OPAQUE:
-        return printable(layer.data.decode(errors="replace").partition("\r\n")[0])
-    return f"{layer.protocol}  {layer.summary}"
-
-
 async def _run(cluster: Cluster, where: str, *argv: str) -> str:
-    _show([f"{where}$ {shlex.join(argv)}"])
+    show([f"{where}$ {shlex.join(argv)}"])
     return (await cluster.exec(where, *argv, check=True)).stdout
-
-
-def _show(lines: Iterable[str]) -> None:
-    """Print indented lines; a long one continues below its last column before any comment."""
-    for line in (f"  {each}" for each in lines):
-        indent = " " * (line.partition("  #")[0].rfind("  ", 0, WIDTH // 2) + 2)
-        text = textwrap.fill(line, WIDTH, subsequent_indent=indent, break_on_hyphens=False)
-        print(text, flush=True)

@@ -1,0 +1,173 @@
+"""The service ``welcome`` of compose.yaml, against components that are separate processes.
+
+tests/compose/test_welcome.py pastes the printed commands, with a real engine.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import shlex
+import signal
+from typing import TYPE_CHECKING, Final
+
+import pytest
+import yaml
+
+from podwire.emulator.cli.lifecycle import compose_welcome
+from tests.support.harness import Podwire, wait_for
+from tests.support.loopback import OWN_PREFIX
+from tests.support.paths import ROOT
+from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
+from tests.support.welcome import suggested_commands
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+
+COMPOSE: Final = "docker compose"
+FIRST_COMMANDS: Final = [
+    "docker compose -p shop exec ui podwire ui",
+    "docker compose -p shop exec -T controlplane podwire kubeconfig --raw "
+    "--server https://127.0.0.1:6443 > kubeconfig",
+    "docker compose -p shop run --rm tests",
+]
+
+
+@contextlib.contextmanager
+def components(home: Path, network: str, *added_nodes: str) -> Iterator[Terminals]:
+    name = name_with_free_block(f"w{len(list(home.iterdir()))}-")
+    podwire = Podwire(home, name, builtin_kubectl=True)
+    podwire.env["PODWIRE_CLUSTER"] = podwire.name
+    etcd, nodes = f"http://{OWN_PREFIX}.0.51:2379", ("kube-0", "kube-1", *added_nodes)
+    shared = ("--cluster", podwire.name, "--etcd-endpoints", etcd)
+    with contextlib.closing(Terminals(podwire)) as terminals:
+        terminals.role("etcd", "etcd", *etcd_flags(home / f"{podwire.name}.etcd", etcd))
+        terminals.role("controlplane", "controlplane", "--network", network, *shared)
+        for node in nodes:
+            terminals.role(node, "node", "--name", node, *shared)
+        wait_for("all components are ready", lambda: is_up(podwire, len(nodes)))
+        wait_for("DNS runs on two nodes", lambda: len(dns_addresses(podwire)) == 2)
+        yield terminals
+
+
+def dns_addresses(podwire: Podwire) -> dict[str, str]:
+    """Return the address of a running DNS pod by its node."""
+    pods = json.loads(podwire.kubectl("get", "pods", "-n", "kube-system", "-o", "json").out)
+    running = (pod for pod in pods["items"] if pod["status"].get("phase") == "Running")
+    return {pod["spec"]["nodeName"]: pod["status"]["podIP"] for pod in running}
+
+
+def run_service(podwire: Podwire, **variables: str) -> str:
+    """Run the service's script up to its endless sleep, with unset variables of Compose."""
+    text = re.sub(r"(?<!\$)\$\{\w+:-([^}]*)\}", r"\1", (ROOT / "compose.yaml").read_text())
+    service = yaml.safe_load(text.replace("$$", "$"))["services"]["welcome"]
+    environment = {**service["environment"], "PODWIRE_COMPOSE_PROJECT": "shop", **variables}
+    assignments = [f"{name}={value or ''}" for name, value in environment.items()]
+    script = service["command"][0].replace("sleep infinity", "true")
+    done = podwire.run(["env", *assignments, *service["entrypoint"], script], timeout_s=120)
+    assert done.err == ""
+    return done.out
+
+
+@pytest.mark.parametrize(
+    ("network", "origin", "tunnel"),
+    [
+        ("flannel", "from a lease in etcd", "VXLAN  VNI 1"),
+        ("calico", "by BGP", "\n  └ IPv4 "),
+        ("gossip", "by gossip", "\n  └ IPv4 "),
+        ("weave", "share one segment", "└ Ethernet "),
+        (str(ROOT / "examples/routing/distance_vector.py"), "has this route", "\n  └ IPv4 "),
+    ],
+    ids=["flannel", "calico", "gossip", "weave", "file"],
+)
+def test_the_tour_shows_the_running_cluster(
+    home: Path, network: str, origin: str, tunnel: str
+) -> None:
+    with components(home, network) as terminals:
+        podwire = terminals.podwire
+        output = run_service(podwire)
+        nodes = {node["name"]: node for node in podwire.status()["nodes"]}
+        address = dns_addresses(podwire)["kube-1"]
+        routes = podwire.node("kube-0", "ip", "route").out.splitlines()
+    tour = output.partition("In another terminal")[0]
+    for name, node in nodes.items():
+        assert re.search(rf"{name} +udp {node['underlay']}:8472, \S+ +[\d.]+/\d+", tour), tour
+    (route,) = re.findall(rf"{origin}:\n  kube-0\$ ip route show \S+\n  (.*)", tour)
+    assert route in map(str.strip, routes)
+    assert re.search(rf"IPv4  {nodes['kube-0']['ip']} > {nodes['kube-1']['ip']} +# the nodes", tour)
+    assert tunnel in tour
+    assert re.search(rf"> {address} +# kube-0 to the pod\n +└ ICMP  echo request\n", tour)
+    assert f"bytes from {address}" in tour
+    assert len(tour.splitlines()) <= 25
+    assert suggested_commands(output)[:3] == FIRST_COMMANDS
+
+
+def test_the_commands_keep_the_settings_and_show_a_detour(home: Path) -> None:
+    with components(home, "gossip", "node-1") as terminals:
+        podwire = terminals.podwire
+        output = run_service(podwire, container="podman", KEEP_PODWIRE_SHOW="packets, probes")
+        *_, calico, _, gossip, cut, trace, heal = suggested_commands(output)
+        compose = "podman-compose --profile tests -p shop"
+        for network, command in (("calico", calico), ("gossip", gossip)):
+            variables = f"PODWIRE_SHOW='packets, probes' PODWIRE_NETWORK={network}"
+            assert command == f"{variables} {compose} up -d --scale node=1"
+
+        def paste(command: str) -> str:
+            words = shlex.split(command.removeprefix(f"{compose} exec ui podwire "))
+            done = podwire.subcommand(*words, check=words[0] != "trace")
+            return done.out if done.code == 0 else ""
+
+        (relay,) = {"kube-0", "kube-1", "node-1"} - set(cut.split())
+        paste(cut)
+        wait_for("the third node relays", lambda: relay in paste(trace))
+        paste(heal)
+        wait_for("the detour ends", lambda: relay not in (paste(trace) or relay))
+
+
+def test_a_broken_cluster_gets_a_message_and_the_commands(
+    home: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def welcome() -> str:
+        compose_welcome.Welcome(COMPOSE, "https://127.0.0.1:6443", {}).run()
+        output = capsys.readouterr().out
+        assert len(suggested_commands(output)) == 10
+        return output
+
+    with components(home, "flannel") as terminals:
+        podwire = terminals.podwire
+        monkeypatch.setenv("PODWIRE_HOME", str(home))
+        monkeypatch.setenv("PODWIRE_CLUSTER", podwire.name)
+        assert "VXLAN" in welcome()
+
+        monkeypatch.setattr(compose_welcome, "CONVERGENCE_S", 1)
+        podwire.podwire("cut", "kube-0", "kube-1")
+        remedy = f"To see why: {COMPOSE} exec ui podwire diagnose"
+        assert f"does not reply to a ping from kube-0. {remedy}" in welcome()
+        podwire.podwire("heal")
+
+        podwire.kubectl("scale", "-n", "kube-system", "deploy/coredns", "--replicas=0")
+        assert "No packet is shown: that needs a DNS pod" in welcome()
+
+        monkeypatch.setattr(compose_welcome, "DNS_TIMEOUT_S", 1)
+        podwire.kubectl("cordon", "kube-0", "kube-1")
+        podwire.kubectl("scale", "-n", "kube-system", "deploy/coredns", "--replicas=1")
+        assert f"Cluster DNS is not ready. {remedy}" in welcome()
+
+        terminals.interrupt("kube-1")
+        assert re.search(r"kube-1 +\(stopped\)", welcome())
+
+        terminals.running["controlplane"].send_signal(signal.SIGKILL)
+        terminals.running["controlplane"].wait(60)
+        assert re.match(r"The tour ends here: .*controlplane", welcome())
+
+
+def test_an_older_image_prints_its_three_commands(tmp_path: Path) -> None:
+    for program, code in (("python3", 1), ("podwire", 0)):
+        (tmp_path / program).write_text(f"#!/bin/sh\nexit {code}\n")
+        (tmp_path / program).chmod(0o755)
+    output = run_service(Podwire(tmp_path, "old"), PATH=f"{tmp_path}:/usr/bin:/bin")
+    assert [line.strip() for line in output.splitlines()[1:]] == FIRST_COMMANDS
