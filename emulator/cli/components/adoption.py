@@ -161,7 +161,10 @@ class Adoption:
 
     def _adopted(self) -> SharedSettings:
         plane = self._stored or DEFAULT_SETTINGS
-        settings = _without_unapplied_edit(self._given, plane).adopting(plane)
+        given = self._given
+        if not _can_join(given, plane, is_open=self._is_open):
+            given = _without_unapplied_edit(given, plane)
+        settings = given.adopting(plane)
         access = settings.etcd_access
         if access.user and access != self._given.etcd_access:
             in_file = stated_text(settings.text, "etcd", "password") or ""
@@ -236,13 +239,23 @@ def _is_stored_file(path: str | None, plane: SharedSettings) -> bool:
     return os.path.realpath(str(path)) == plane.file
 
 
+def _can_join(given: SharedSettings, plane: SharedSettings, *, is_open: bool) -> bool:
+    """Return whether a node can use its file, although the control plane has other content."""
+    if given.text == plane.text or not _is_stored_file(given.file, plane):
+        return True
+    try:
+        settings = given.adopting(plane)
+        request_with(None, settings, is_open=is_open).spec()
+    except UsageError:
+        return False
+    return not settings.contradiction(plane)
+
+
 def _without_unapplied_edit(given: SharedSettings, plane: SharedSettings) -> SharedSettings:
-    """Omit the node's file if it is the control plane's, which has not applied its last edit.
+    """Omit the node's file, whose last edit the control plane has not applied.
 
     An edit of only ``nodes`` is kept: a new entry concerns only its node, which can use it at once.
     """
-    if given.text == plane.text or not _is_stored_file(given.file, plane):
-        return given
     with contextlib.suppress(UsageError):
         ours, theirs = (parse_cluster_file(each.text) for each in (given, plane))
         if ours.pop("nodes", None) != theirs.pop("nodes", None) and ours == theirs:

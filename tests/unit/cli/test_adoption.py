@@ -89,6 +89,14 @@ def test_a_new_node_takes_only_the_nodes_from_an_unapplied_edit(edited, nodes) -
     assert (adopted.plan.spec.network.name, len(adopted.plan.nodes)) == ("calico", nodes)
 
 
+def test_a_node_applies_an_edit_with_which_it_can_join() -> None:
+    Path("lab").write_text("network: {type: calico}")
+    control_plane_ran("lab")
+    edited = "network: {type: calico, holdTime: 9s}"
+    Path("lab").write_text(edited)
+    assert Adoption(parse("lab")).settings.text == edited
+
+
 def test_an_unusable_file_of_only_the_node_is_rejected() -> None:
     control_plane_ran("flannel")
     with pytest.raises(UsageError, match="missing: No such file"):
