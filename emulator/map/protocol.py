@@ -151,22 +151,43 @@ class ProtocolStream:
             self._pending.append({"t": self._clock(), "kind": "note", "text": text})
 
     def _fill_ring(self, wanted: Collection[str], faults: Sequence[Fault]) -> None:
-        """Subscribe to nodes while the ring has room: wanted ones, faulty ones, then routers."""
+        """Subscribe to the nodes that have a place on the ring, and to no others."""
         down = {name for name, node in self._nodes.items() if why_down(node)}
-        faulty = set(down)
-        for fault in _between_machines(faults):
-            faulty.update(target.name for target in fault.targets)
-        first_routers = self._routers[:MAX_ROUTERS]
-
-        def rank(name: str) -> tuple[bool, ...]:
-            return name not in wanted, name not in faulty, name not in first_routers
-
-        for name in sorted(self._nodes, key=rank):
-            if name in self._ring and name in down and name in self._heard_at:
-                # Its subscription would keep waiting; a new one reports why it is down.
-                self._ring.pop(name).cancel()
-            if name not in self._ring and len(self._ring) < MAX_NODES:
+        chosen = self._choose_nodes(wanted, down, faults)
+        if displaced := self._ring.keys() - chosen:
+            self._pending = [each for each in self._pending if each.get("node") not in displaced]
+            for name in displaced:
+                self._absent.pop(name, None)
+                self._responded.discard(name)
+            # Each subscription leaves out the events about the nodes that had no place.
+            outdated = set(self._ring)
+        else:
+            # These would keep waiting; a new one reports why the node is down.
+            outdated = self._ring.keys() & down & self._heard_at.keys()
+        for name in outdated:
+            self._ring.pop(name).cancel()
+        for name in chosen:
+            if name not in self._ring:
                 self._ring[name] = asyncio.create_task(self._follow(name), name="map.protocol.node")
+
+    def _choose_nodes(
+        self, wanted: Collection[str], down: set[str], faults: Sequence[Fault]
+    ) -> list[str]:
+        """Return the ring's nodes: wanted ones, failed ones, the ends of faulty links, and others.
+
+        A node keeps its place until one of an earlier kind needs it.
+        """
+        failed = down | {name for name, (state, _) in self._absent.items() if state != "waiting"}
+        for fault in faults:
+            if isinstance(fault, ProcessFault):
+                failed.add(fault.machine)
+        link_ends = {target.name for fault in _between_machines(faults) for target in fault.targets}
+        priorities = wanted, failed, link_ends, self._routers[:MAX_ROUTERS], self._ring
+
+        def rank(name: str) -> list[bool]:
+            return [name not in names for names in priorities]
+
+        return sorted(self._nodes, key=rank)[:MAX_NODES]
 
     def _not_shown_by_nodes(self, faults: Sequence[Fault], network: str) -> list[Fault]:
         """Leave out what stops a node on the ring or its daemon, which the node's status shows."""

@@ -322,6 +322,24 @@ def test_a_large_cluster_is_limited_to_the_wanted_and_the_faulty_nodes(monkeypat
     run(scenario)
 
 
+@pytest.mark.parametrize(("fault", "target"), [("poweroff", "node-4"), ("crash", "node-4/gossip")])
+def test_a_node_that_fails_later_gets_a_place_on_a_full_ring(monkeypatch, fault, target):
+    monkeypatch.setattr(protocol, "MAX_NODES", 3)
+
+    async def scenario(cluster):
+        async with watching(cluster, "node-2") as replay:
+            assert replay.ring == ["node-0", "node-1", "node-2"]
+            async with getattr(cluster, fault)(target):
+                await replay.until(lambda: replay.belief("node-0", "node-4") == "failed")
+                assert replay.ring == ["node-0", "node-2", "node-4"]
+                assert replay.status("node-4") == "down"
+            # It keeps its place, so that its recovery can be watched.
+            await replay.until(lambda: replay.belief("node-0", "node-4") == "alive")
+            assert sum("nodes" in line for line in replay.lines) == 2
+
+    run(scenario)
+
+
 def test_a_node_reports_what_it_drops_and_still_delivers_its_beliefs(monkeypatch):
     monkeypatch.setattr(reports, "MAX_EVENTS", 3)
     monkeypatch.setattr(reports, "MAX_MESSAGES", 2)
