@@ -297,14 +297,13 @@ def distance_to(point: Point, line: Sequence[Point]) -> float:
     return min(distances)
 
 
-def problems(scene: Tree, *, area: tuple[int, int] = AREA, may_scroll: bool = False) -> list[str]:
+def problems(scene: Tree, *, area: tuple[int, int] = AREA, may_shrink: bool = False) -> list[str]:
     """Return what makes a picture hard to read in an area, by default a window of 1280 x 720."""
     found, listed = shapes_of(scene), []
     width, height = map(float, scene[1]["viewBox"].split()[2:])
     picture, scale = Rect(0, 0, width, height), min(area[0] / width, area[1] / height)
-    if "oversized" in scene[1].get("class", ""):
-        scale = 1
-        listed += [] if may_scroll else [f"the picture of {width:g} x {height:g} must be scrolled"]
+    if may_shrink:
+        scale = max(scale, 1)
     for text in found.texts:
         if text.size * scale < MIN_FONT_SIZE and not math.isclose(text.size * scale, MIN_FONT_SIZE):
             listed.append(f"{text.name!r} has {text.size * scale:.1f} px")

@@ -15,6 +15,7 @@ from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
 from podwire.emulator.map.core.traffic import Traffic
+from podwire.emulator.net.topology import Address
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of
 
@@ -63,6 +64,23 @@ def scenarios(name: str) -> dict[str, Scenario]:
 
     podwire.run(main, time="virtual", seed=0)
     return found
+
+
+def grown(scenario: Scenario, nodes: int) -> Scenario:
+    """Add copies of two nodes between the real ones, which is cheaper than running them."""
+    evidence = scenario.snapshot.evidence.origin or scenario.snapshot.evidence
+    topology, states = evidence.topology, dict(evidence.nodes)
+    real, machines = topology.of_kind("node"), [*topology.machines]
+    for number in range(len(real), nodes):
+        model = real[number % 2]
+        addresses = (Address(e.ip + number + 9, e.length) for e in model.nic.addresses)
+        nic = replace(model.nic, addresses=tuple(addresses))
+        copy = replace(model, name=f"node-{number}", interfaces=(nic,))
+        machines.insert(machines.index(real[2]), copy)
+        states[copy.name] = {**states[model.name], "links": [], "detours": {}}
+    larger = replace(evidence, topology=replace(topology, machines=tuple(machines)), nodes=states)
+    snapshot = replace(scenario.snapshot, evidence=larger.of_version(4))
+    return scenario._replace(snapshot=snapshot)
 
 
 async def observe(cluster: podwire.Cluster, seconds: int = 4) -> Snapshot:

@@ -125,7 +125,7 @@ def test_every_machine_and_link_has_a_place(fields: dict[str, Any], choice: int)
     links = [each for each in shown if each.startswith(("link/", "segment/"))]
     assert len(links) == sum(len(each) > 1 for each in topology.ports.values())
     assert all(details(snapshot, each) for each in links if each.startswith("seg"))
-    assert problems(draw(snapshot, view).to_json(), may_scroll=True) == []
+    assert problems(draw(snapshot, view).to_json(), may_shrink=True) == []
 
 
 def test_ten_racks_of_ten_nodes_fit_the_window_in_tiers() -> None:
@@ -161,7 +161,7 @@ def test_links_show_their_properties_load_faults_and_sessions() -> None:
 @given(racks() | shapes(), sizes())
 def test_a_smaller_area_gets_its_own_legible_layout(fields: dict[str, Any], size: Size) -> None:
     scene = draw(cluster(fields), replace(ALL, size=size)).to_json()
-    assert problems(scene, area=size, may_scroll=True) == []
+    assert problems(scene, area=size, may_shrink=True) == []
 
 
 @settings(max_examples=examples(12))

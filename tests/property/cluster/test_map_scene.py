@@ -132,7 +132,7 @@ def test_everything_has_a_place_and_nothing_overlaps(
         assert first.overlaps(second) == is_nested, (one, other)
     shown = [each.get("data-key") for each in drawn(snapshot, view).iterfind(".//*[@data-key]")]
     assert sorted(shown) == sorted(each for each in places.boxes if not each.startswith("more/"))
-    assert problems(draw(snapshot, view).to_json(), may_scroll=bool(opened)) == []
+    assert problems(draw(snapshot, view).to_json(), may_shrink=bool(opened)) == []
 
 
 NAMES = st.text("abmw-01", min_size=1, max_size=40)
@@ -314,7 +314,7 @@ def test_a_smaller_area_gets_its_own_legible_layout(
     scene = draw(cluster(nodes, pods, services), replace(ALL, size=size)).to_json()
     # Up to four nodes fit every pane of the lesson page on a laptop.
     must_fit = nodes <= 4 and size.width >= 648 and size.height >= 368
-    assert problems(scene, area=size, may_scroll=not must_fit) == []
+    assert problems(scene, area=size, may_shrink=not must_fit) == []
 
 
 @settings(max_examples=examples(20))

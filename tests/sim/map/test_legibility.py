@@ -9,31 +9,13 @@ import pytest
 
 from podwire.emulator.map.core.frame import Observation, frame_of
 from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
-from podwire.emulator.net.topology import Address
 from tests.support.map_geometry import problems, shapes_of
-from tests.support.map_scenarios import NETWORKS, VIEW, Scenario, scenarios
+from tests.support.map_scenarios import NETWORKS, VIEW, Scenario, grown, scenarios
 from tests.support.map_sizes import LESSON_PANES
 
 pytestmark = pytest.mark.slow
 SMALL = (*(f"{each}-3" for each in NETWORKS), "racks-4", "dual-3")
 states_of = functools.cache(scenarios)
-
-
-def grown(scenario: Scenario, nodes: int) -> Scenario:
-    """Add copies of two nodes between the real ones, which is cheaper than running them."""
-    evidence = scenario.snapshot.evidence.origin or scenario.snapshot.evidence
-    topology, states = evidence.topology, dict(evidence.nodes)
-    real, machines = topology.of_kind("node"), [*topology.machines]
-    for number in range(len(real), nodes):
-        model = real[number % 2]
-        addresses = (Address(e.ip + number + 9, e.length) for e in model.nic.addresses)
-        nic = replace(model.nic, addresses=tuple(addresses))
-        copy = replace(model, name=f"node-{number}", interfaces=(nic,))
-        machines.insert(machines.index(real[2]), copy)
-        states[copy.name] = {**states[model.name], "links": [], "detours": {}}
-    larger = replace(evidence, topology=replace(topology, machines=tuple(machines)), nodes=states)
-    snapshot = replace(scenario.snapshot, evidence=larger.of_version(4))
-    return scenario._replace(snapshot=snapshot)
 
 
 def words(scenario: Scenario) -> list[str]:
@@ -78,6 +60,24 @@ def test_a_detour_joins_its_relay_with_both_ends(name: str, nodes: int) -> None:
         ("machine/node-1", "machine/node-2"),
     ]
     assert "detour via node-1" in [each.name for each in found.texts]
+
+
+@pytest.mark.parametrize("name", ["gossip-3", "calico-3"])
+@pytest.mark.parametrize("size", [FULL_SIZE, Size(664, 556), Size(388, 556)], ids=str)
+def test_the_cards_of_up_to_18_nodes_show_their_subnets(name: str, size: Size) -> None:
+    for nodes in (3, 5, 8, 10, 12, 18):
+        seen = Observation("podwire", grown(states_of(name)["calm"], nodes).snapshot)
+        scene = frame_of(seen, replace(VIEW, size=size))["scene"]
+        subnets = [each for each in shapes_of(scene).texts if each.name.endswith(("/24", "/26"))]
+        owners = {each.owner.name for each in subnets if each.owner}
+        assert owners >= {f"machine/node-{number}" for number in range(nodes)}, nodes
+        assert problems(scene, area=size, may_shrink=True) == []
+
+
+def test_twelve_nodes_fit_beside_the_packets_without_shrinking() -> None:
+    pane = Size(664, 556)
+    seen = Observation("podwire", grown(states_of("gossip-3")["cut"], 12).snapshot)
+    assert problems(frame_of(seen, replace(VIEW, size=pane))["scene"], area=pane) == []
 
 
 def test_both_ip_families_are_shown_and_subnets_differ() -> None:
@@ -144,4 +144,4 @@ def test_every_ipv6_address_starts_with_its_prefix(name: str) -> None:
         has_addresses = (name, size) != ("dual-8", LESSON_PANES[-1])
         assert bool(on_cards) == has_addresses, size
         assert [each for each in on_cards if not each.startswith(("fd00:", "pods fd00:"))] == []
-        assert problems(scene, area=size, may_scroll=size != FULL_SIZE) == []
+        assert problems(scene, area=size, may_shrink=size != FULL_SIZE) == []

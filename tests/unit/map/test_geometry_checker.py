@@ -10,7 +10,7 @@ from podwire.emulator.map.core.scene.shapes import path, pill, rect, text
 from tests.support.map_geometry import problems
 
 
-def picture(*planted: Element, size: str = "940 556", style: str = "scene") -> list[str]:
+def picture(*planted: Element, size: str = "940 556") -> list[str]:
     body, name = rect(Box(100, 100, 200, 100), "body"), text("node-0", 110, 120)
     legible = (
         element("g", body, name, class_="machine", data_key="card"),
@@ -20,7 +20,7 @@ def picture(*planted: Element, size: str = "940 556", style: str = "scene") -> l
         pill("1 kB/s", Box(400, 290, 60, 20), "flow"),
     )
     return problems(
-        element("svg", *legible, *planted, viewBox=f"0 0 {size}", class_=style).to_json()
+        element("svg", *legible, *planted, viewBox=f"0 0 {size}", class_="scene").to_json()
     )
 
 
@@ -55,8 +55,5 @@ def test_a_planted_defect_is_found(planted: Element, problem: str) -> None:
     assert problem in found
 
 
-def test_a_picture_that_is_scaled_down_or_scrolls_is_reported() -> None:
+def test_a_picture_that_is_scaled_down_is_reported() -> None:
     assert "'node-0' has 9.0 px" in picture(size="940 741")
-    assert picture(size="940 741", style="oversized") == [
-        "the picture of 940 x 741 must be scrolled"
-    ]

@@ -6,8 +6,8 @@ The size of a card decides which of three forms it has::
 
     ● node-0    10.0.0.9    node-0             node-0                ● Ready
                             10.0.0.9           10.0.0.9     pods 10.2.0.0/24
-                            ● Ready  [3]       ● +2 more
-                                               (its parts, if it has them)
+                            10.2.0.0/24        ● +2 more
+                            ● Ready  [3]       (its parts, if it has them)
 
 ``cards`` draws the pods that are named on a full card.  The small numbers in this module are
 paddings: the distances of a text or a glyph from the edges of its card.
@@ -65,8 +65,9 @@ _ADDRESS_Y: Final = 39
 _STATUS_Y: Final = 13
 _STATUS_GLYPH_X: Final = 12
 _STATUS_TEXT_X: Final = 21
-# The width of a line of addresses that its texts cannot use.
+# The width of a line of addresses that its texts cannot use, on a full and on a compact card.
 _LINE_PADDING: Final = 22
+_COMPACT_PADDING: Final = 12
 # Beside a subnet, an address keeps at least this width, and this gap.
 _MIN_ADDRESS_WIDTH: Final = 92
 _SUBNET_GAP: Final = 8
@@ -109,7 +110,8 @@ def machine_card(machine: Machine, evidence: Evidence, layout: Layout) -> Elemen
         content += _unnamed_pods(pods, layout, box)
         content += _parts(card, pods, layout, has_veths=_has_veths(machine.name, evidence))
     else:
-        content = list(_compact(machine.name, note, state, box, pod_count=len(pods)))
+        facts = _compact_facts(note, addresses[0].subnets, box)
+        content = list(_compact(machine.name, facts, state, box, pod_count=len(pods)))
 
     style = f"machine {machine.kind} {state.tone}"
     if state.is_down:
@@ -207,13 +209,27 @@ def _one_line(name: str, note: str, state: State, box: Box, pod_count: int) -> I
             return
 
 
-def _compact(name: str, note: str, state: State, box: Box, pod_count: int) -> Iterator[Element]:
-    """Yield the name and the state, and if they fit, the note and the number of pods."""
+def _compact_facts(note: str, subnets: str, box: Box) -> list[str]:
+    """Return the lines between a compact card's name and state; of two, the subnets matter more."""
+    if box.h < _THREE_LINES_HEIGHT:
+        return []
+    width = box.w - _COMPACT_PADDING
+    facts = [note] if width_of(note) <= width else []
+    if subnets and (label := subnets_label(subnets, width)):
+        facts.append(label)
+    return facts if box.h >= _THREE_LINES_HEIGHT + LINE_HEIGHT else facts[-1:]
+
+
+def _compact(
+    name: str, facts: Sequence[str], state: State, box: Box, pod_count: int
+) -> Iterator[Element]:
+    """Yield the name, the facts and the state, and if it fits, the number of pods."""
     name_style = "medium strong" if box.w > _NARROW_CARD_WIDTH else "strong"
-    left, width = box.x + 8, box.w - 12
+    left, width = box.x + 8, box.w - _COMPACT_PADDING
     yield text(name, left, box.y + 14, style=name_style, width=width)
-    if box.h >= _THREE_LINES_HEIGHT and width_of(note) <= width:
-        yield text(note, left, box.cy, style="faint")
+    first_y = box.cy - (len(facts) - 1) * LINE_HEIGHT / 2
+    for line, fact in enumerate(facts):
+        yield text(fact, left, first_y + line * LINE_HEIGHT, style="faint")
     yield from _status_line(state.tone, state.word, word_style(state), box)
     badge_width = width_of(str(pod_count)) + 10
     if pod_count and width_of(state.word) + badge_width + 27 <= box.w:

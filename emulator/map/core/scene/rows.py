@@ -30,7 +30,7 @@ MAX_COLUMNS: Final = 10
 # The notable machines that are shown outside their groups.
 MAX_BROKEN_OUT: Final = 8
 # The number of columns for up to so many machines; more machines get ``MAX_COLUMNS``.
-_COLUMNS_UP_TO: Final = {5: 5, 8: 4, 10: 5, 18: 6, 32: 8}
+_COLUMNS_UP_TO: Final = {5: 5, 8: 4, 10: 5, 12: 4, 18: 6, 32: 8}
 # The size of a group is a multiple of this, so that its first machine has a round number.
 _GROUP_SIZE_STEP: Final = 10
 # The weights of a row of groups while none is opened, and while one is.

@@ -98,6 +98,8 @@ def place_workloads(
     parts_height = _PODS_END_ABOVE_BRIDGE if has_bridges else _PODS_END_ABOVE_PARTS
     if layout.is_detailed:
         _add_subnet_line(layout, snapshot.evidence, hosts, parts_height)
+    else:
+        layout.has_subnet_line = _needs_subnet_line(layout, snapshot.evidence, hosts)
     if layout.is_detailed and _room_below_pods(layout) >= parts_height:
         for machine in hosts:
             node = snapshot.evidence.nodes.get(machine.name)
@@ -118,12 +120,19 @@ def _add_subnet_line(
     if row.bottom - row.top < layout.least_full_card_height + 2 * LINE_HEIGHT:
         return
     had_parts = _room_below_pods(layout) >= parts_height
-    for host in hosts:
-        if needs_subnet_line(host, evidence, layout.boxes[key("machine", host.name)]):
-            layout.has_subnet_line = True
+    layout.has_subnet_line = _needs_subnet_line(layout, evidence, hosts)
     # Shortened IPv4 subnets still differ, so the parts matter more.
     if had_parts and _room_below_pods(layout) < parts_height and 6 not in evidence.versions:
         layout.has_subnet_line = False
+
+
+def _needs_subnet_line(layout: Layout, evidence: Evidence, hosts: Sequence[Machine]) -> bool:
+    """Return whether the subnets of any host that has a card do not fit beside its address."""
+    for host in hosts:
+        box = layout.boxes.get(key("machine", host.name))
+        if box and needs_subnet_line(host, evidence, box):
+            return True
+    return False
 
 
 def _room_below_pods(layout: Layout) -> float:
