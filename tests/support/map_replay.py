@@ -66,6 +66,10 @@ async def application(folder: Path) -> AsyncIterator[Page]:
         await runner.cleanup()
 
 
-async def show(page: Page, lines: Sequence[Any]) -> None:
-    """Replace the page's content with the Protocol view of these lines, paused at their start."""
-    await page.evaluate(f"({SHOW})({json.dumps(FRAME)}, {json.dumps(lines)})")
+async def show(page: Page, lines: Sequence[Any], scene: Any = None) -> None:
+    """Replace the page's content with the Protocol view of these lines, paused at their start.
+
+    ``scene`` is the picture of the Cluster view.
+    """
+    frame = {**FRAME, "scene": scene} if scene else FRAME
+    await page.evaluate(f"({SHOW})({json.dumps(frame)}, {json.dumps(lines)})")

@@ -49,6 +49,7 @@ async def tab(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
 @pytest_asyncio.fixture(loop_scope="module")
 async def page(tab: Page) -> AsyncIterator[Page]:
     tab.errors.clear()
+    await tab.use_width(1280, 720)
     yield tab
     # The server has no cluster, and rejects the dashboard's own requests.
     assert [error for error in tab.errors if "401" not in error] == []

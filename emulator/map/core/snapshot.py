@@ -121,7 +121,7 @@ class View:
     pinned: frozenset[str] = frozenset()
     # The IP version whose addresses and tunnels are shown; 0 for the primary one.
     version: int = 0
-    # The area for which the picture is laid out.  It scrolls if it needs more, and never shrinks.
+    # The area for which the picture is laid out.  The page scales it down if it needs more.
     size: Size = FULL_SIZE
     # Whether only symptoms are shown; see ``symptoms``.
     hides_causes: bool = False

@@ -141,6 +141,14 @@ async def test_the_picture_has_the_area_that_the_geometry_checker_assumes(page: 
     assert (hidden_width, hidden_height) == (0, 0)
 
 
+async def test_a_phone_gets_the_narrowest_layout_of_the_whole_picture(page: Page) -> None:
+    layout_width = f"{found('.picture > svg')}?.viewBox.baseVal.width"
+    await page.use_width(390, 844)
+    await page.until(f"{layout_width} === 640 && {found('.picture')}.scrollWidth <= 390")
+    await page.use_width(1280, 720)
+    await page.until(f"{layout_width} === 940")
+
+
 async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     page: Page, cluster: Podwire, tmp_path: Path
 ) -> None:

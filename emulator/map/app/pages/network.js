@@ -19,6 +19,9 @@ const NOT_FOUND = 404;
 const MAX_LATENCY_S = 2;
 // While a pane is being resized, its picture is laid out again only in a pause of this length.
 const RESIZE_PAUSE_MS = 80;
+// In such a window, network.css puts the side panel below the picture, which may have any height.
+const STACKED = matchMedia("(max-width: 56rem), (max-height: 26rem)");
+const UNLIMITED_HEIGHT = 1000;
 
 // The history outlives a visit to another page.
 const recorder = new Recorder();
@@ -104,7 +107,8 @@ export class MapPage {
     let timer = 0;
     const measure = () => {
       // The height includes a scroll bar, which would otherwise change the next measurement.
-      this.#size = sizeOf(area.clientWidth, area.offsetHeight) || this.#size;
+      const height = STACKED.matches && !this.#fitsPane ? UNLIMITED_HEIGHT : area.offsetHeight;
+      this.#size = sizeOf(area.clientWidth, height) || this.#size;
       this.#view.change({});
     };
     const resizes = new ResizeObserver(() => {
@@ -119,7 +123,7 @@ export class MapPage {
     const { query } = currentRoute();
     const namespace = chosenNamespace();
     // The list of packets takes half of the window, for which the picture is otherwise laid out.
-    const size = this.#fitsPane || query.tab === "packets" ? this.#size : "";
+    const size = this.#fitsPane || STACKED.matches || query.tab === "packets" ? this.#size : "";
     const ofPage = { size, causes: this.#hidesCauses ? "hidden" : "" };
     this.#frames.show(streamQuery(query, namespace === ALL ? "" : namespace, ofPage));
     if (!this.#frame?.protocol) return;

@@ -72,17 +72,10 @@ def draw(
         style += " fabric"
     graph = snapshot.evidence.topology.graph
     full_height = places.height + (panel_height(graph) if graph else 0)
-    # Without a size, the picture scales to the window.
-    width = height = None
-    if places.width > view.size.width or full_height > view.size.height:
-        style += " oversized"
-        width, height = places.width, full_height
     return element(
         "svg",
         *layers,
         class_=style,
-        width=width,
-        height=height,
         viewBox=f"0 0 {places.width} {full_height}",
         role="group",
         aria_label="Map of the cluster",

@@ -22,8 +22,8 @@ Not every key gets a box.  A pod without room is only counted on its machine's c
 may be counted in a group.  ``homes`` leads from such a key to the one that counts it, and ``shown``
 follows that chain, so that a line to any key has somewhere to end.
 
-Text never shrinks.  In an area that is smaller than ``FULL_SIZE``, the gaps do: each is a ``Gap``
-with a usual and a least length.  A picture that still does not fit is scrolled.
+In an area that is smaller than ``FULL_SIZE``, the gaps shrink first: each is a ``Gap`` with a usual
+and a least length.  The page scales down a picture that still does not fit.
 """
 
 from __future__ import annotations

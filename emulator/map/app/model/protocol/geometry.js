@@ -17,7 +17,10 @@ const SAMPLES = 28;
 const PULLS = [0.15, 0.3, 0.45, 0.6, 0.8, 1];
 
 /** Returns the smallest area in which a ring of so many nodes is legible. */
-export const leastSize = (count) => ({ width: 640, height: Math.min(420, 200 + 20 * count) });
+export const leastSize = (count) => ({
+  width: Math.min(640, 500 + 20 * count),
+  height: Math.min(420, 200 + 20 * count),
+});
 
 export const distance = (from, to) => Math.hypot(to[0] - from[0], to[1] - from[1]);
 
@@ -73,7 +76,8 @@ export class Ring {
     /** @type {Point} */
     this.center = [width / 2, height / 2];
     const ellipse = (radius) => {
-      const radiusY = height / 2 - MARGIN.y - radius;
+      // In a narrow area, the ring is a circle, which gives up half of the margins beside it.
+      const radiusY = Math.min(height / 2 - MARGIN.y, (width - MARGIN.x) / 2) - radius;
       const radiusX = Math.max(
         radiusY,
         Math.min(MAX_ASPECT * radiusY, width / 2 - MARGIN.x - radius),

@@ -20,6 +20,13 @@ export const termsOf = (protocol) => ({
   ...protocol?.terms,
 });
 
+/**
+ * Whether the picture's lines are sessions, and not routes.
+ *
+ * @param {Protocol | null} protocol
+ */
+export const drawsSessions = (protocol) => protocol?.name === "BGP";
+
 /** Returns the remaining time of a lease, such as `23 h 59 min left`. */
 function leaseText(seconds) {
   if (seconds <= 0) return "lease expired";

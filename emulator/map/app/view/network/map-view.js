@@ -23,6 +23,7 @@ import { statusTab } from "./status.js";
 import { tabsView } from "./tabs.js";
 import { timelineView } from "./timeline.js";
 import { toolbarView } from "./toolbar.js";
+import { zoomButton } from "./zoom.js";
 
 /**
  * @typedef {object} Cluster The connection to a running cluster, which a saved replay lacks.
@@ -52,6 +53,7 @@ export class MapView {
     onChoose: (key, event) => this.#choose(key, event),
     onSeek: (time) => this.seek(time),
   });
+  #zoom = zoomButton();
   #warning = h("p", { class: "map-warning", role: "alert" });
   #status = h("div");
   #flows = h("div");
@@ -98,6 +100,7 @@ export class MapView {
       (tab) => this.change({ tab }),
     );
     const pictures = [this.#scene.element, this.#scene.legend, this.#protocol.element];
+    this.#toolbar.element.append(this.#zoom.element);
     this.element = h(
       "section",
       { class: "network" },
@@ -107,7 +110,12 @@ export class MapView {
     );
     addEventListener("keydown", (event) => this.#press(event), { signal });
     signal.addEventListener("abort", () => clearInterval(this.#ticks.timer));
-    const resizes = new ResizeObserver(() => this.#drawRing());
+    const resizes = new ResizeObserver(() => {
+      this.#drawRing();
+      // The button can resize the panes, which an observer must not do.
+      requestAnimationFrame(() => this.#updateZoom());
+    });
+    resizes.observe(this.#scene.element);
     resizes.observe(this.#protocol.element);
     signal.addEventListener("abort", () => resizes.disconnect());
   }
@@ -229,6 +237,10 @@ export class MapView {
     this.#protocol.update(this.#player, { selected, isStill: REDUCED_MOTION.matches, withText });
   }
 
+  #updateZoom() {
+    this.#zoom.update(this.#player.view === "protocol" ? this.#protocol.area : this.#scene.element);
+  }
+
   /** @returns {{connection: import("./toolbar.js").Connection, warning: string}} */
   #health(frame, isCurrent) {
     const { isLive, isPlaying } = this.#player;
@@ -262,6 +274,7 @@ export class MapView {
     this.#drawn = frame;
     this.#drawnSeconds = this.#seconds;
     this.#drawRing(true);
+    this.#updateZoom();
     this.#drawPanels(frame, query);
   }
 

@@ -43,9 +43,6 @@ export function sceneView(onChoose) {
     /** @param {import("../../model/map.js").Frame} frame */
     update(frame) {
       patch(element, safeSvg(frame.scene));
-      const [, , width, height] = (frame.scene[1].viewBox ?? "0 0 0 0").split(" ").map(Number);
-      element.style.setProperty("--scene-width", `${width}px`);
-      element.style.setProperty("--scene-height", `${height}px`);
       const entries = (frame.legend ?? []).map(({ sample, text }) =>
         tree("li", {}, tree("span", { "aria-hidden": "true" }, safeSvg(sample)), text),
       );

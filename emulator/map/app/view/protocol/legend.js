@@ -1,6 +1,6 @@
 // The legend of the ring, drawn with the ring's own shapes and classes.
 
-import { termsOf } from "../../model/protocol/standing.js";
+import { drawsSessions, termsOf } from "../../model/protocol/standing.js";
 import { tree } from "../patch.js";
 import { arc, arrow, cross, disc, line } from "./shapes.js";
 
@@ -28,9 +28,9 @@ const member = (attributes, ...shapes) =>
  * @param {import("../../model/protocol/events.js").Protocol | null} protocol
  * @param {string} naming What the text in a node means, if that is not its name.
  * @param {boolean} hasUpdates
- * @param {boolean} hasTiers Whether the lines are sessions, and not routes.
  */
-export function legendEntries(protocol, naming, hasUpdates, hasTiers) {
+export function legendEntries(protocol, naming, hasUpdates) {
+  const hasSessions = drawsSessions(protocol);
   const rim = [
     arc(CENTER, 7, 0, 0.35, "rim bad"),
     arc(CENTER, 7, 0.35, 0.6, "rim warn"),
@@ -51,10 +51,10 @@ export function legendEntries(protocol, naming, hasUpdates, hasTiers) {
   return [
     entry("rim: what others believe", "nodes", member({}, ...rim)),
     ...(protocol?.isPassive ? [] : ofMessages),
-    hasTiers && entry("session", "sessions", group("good", line(LINE))),
-    hasTiers && entry("session down", "sessions", group("bad", line(LINE))),
-    !hasTiers && entry("direct route", "direct", line(LINE)),
-    !hasTiers && !protocol?.isPassive && entry("detour", "detours", ...arrow(LINE, 11)),
+    hasSessions && entry("session", "sessions", group("good", line(LINE))),
+    hasSessions && entry("session down", "sessions", group("bad", line(LINE), cross(CENTER, 4))),
+    !hasSessions && entry("direct route", "direct", line(LINE)),
+    !hasSessions && !protocol?.isPassive && entry("detour", "detours", ...arrow(LINE, 11)),
     entry("really cut", "faults", line(LINE, "cut")),
     entry("not cut", "faults", line(LINE, "intact")),
     entry("really stopped", "nodes", member({ "data-status": "down" })),

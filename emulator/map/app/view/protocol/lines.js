@@ -14,7 +14,7 @@ import { arrow, disc, line } from "./shapes.js";
 // Both directions between two nodes. More bold lines of one kind could not be told apart.
 const MAX_BOLD_LINES = 2;
 // The routes of all nodes are drawn for at most this many nodes.
-const MAX_MESH = 10;
+export const MAX_MESH = 10;
 // A detour's label names this many relays; the Events tab names all.
 const MAX_NAMED_RELAYS = 2;
 

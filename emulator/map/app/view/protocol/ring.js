@@ -3,6 +3,7 @@
 import { focusOf } from "../../model/protocol/focus.js";
 import { Ring } from "../../model/protocol/geometry.js";
 import { Labels } from "../../model/protocol/labels.js";
+import { drawsSessions } from "../../model/protocol/standing.js";
 import { runningTimers, spreadingUpdate, upNodes } from "../../model/protocol/summary.js";
 import { tree } from "../patch.js";
 import { Annotations } from "./annotations.js";
@@ -61,7 +62,8 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   };
   // The order of these calls is the priority of their labels.
   tagBeliefs(drawing);
-  const sessions = ring.tiers ? sessionLines(drawing) : [];
+  const hasSessions = drawsSessions(history.protocol);
+  const sessions = hasSessions ? sessionLines(drawing) : [];
   const faults = faultLines(drawing);
   tagStoppedNodes(drawing);
   const doubts = doubtLines(drawing);
@@ -70,7 +72,7 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const notes = subnetNotes(drawing);
   if (history.protocol?.sessionTimers) notes.push(...sessionNotes(drawing));
   const layers = {
-    direct: ring.tiers ? [] : directLines(drawing),
+    direct: hasSessions ? [] : directLines(drawing),
     sessions,
     notes,
     spread: spreadLines(drawing),
@@ -82,7 +84,7 @@ export function ringPicture(history, time, ring, { selected, isStill, measure })
   const viewBox = `0 0 ${width} ${height}`;
   const picture = tree(
     "svg",
-    { class: "ring", width, height, viewBox, role: "group", "aria-label": "Nodes" },
+    { class: "ring", viewBox, role: "group", "aria-label": "Nodes" },
     ...Object.entries(layers).map(([name, shapes]) => tree("g", { class: name }, ...shapes)),
   );
   return { picture, summary: annotations.summary };

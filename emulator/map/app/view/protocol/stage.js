@@ -67,17 +67,19 @@ export function protocolView({ onChoose, onSeek }) {
     patch(words, ...caption(history, time, observer));
     const note = isComplete ? "" : naming;
     const hasUpdates = state.updates.size > 0;
-    patch(legend, ...legendEntries(history.protocol, note, hasUpdates, Boolean(ring.tiers)));
+    patch(legend, ...legendEntries(history.protocol, note, hasUpdates));
     patch(narration, ...eventsTab(history, time, observer, onSeek));
   }
 
   /** @param {import("../../model/protocol/state.js").ProtocolState} state */
   function fitRing(state) {
     const [names, tiers] = [state.nodes, state.ring?.tiers];
-    // A smaller area scrolls, so that the labels keep their size.
     const least = tiers ? leastSizeOfTiers(tiers) : leastSize(names.length);
-    const width = Math.max(least.width, Math.floor(area.getBoundingClientRect().width));
-    const height = Math.max(least.height, Math.floor(area.getBoundingClientRect().height));
+    const pane = area.getBoundingClientRect();
+    // For a smaller area, the picture is laid out in the same proportions, and then shrinks.
+    const scale = Math.min(1, pane.width / least.width, pane.height / least.height);
+    const width = scale ? Math.floor(pane.width / scale) : least.width;
+    const height = scale ? Math.floor(pane.height / scale) : least.height;
     const isSame = tiers ? tiers === ring.tiers : names === ring.names;
     if (!isSame || width !== ring.width || height !== ring.height)
       ring = tiers ? new Tiers(tiers, width, height) : new Ring(names, width, height);
@@ -85,6 +87,7 @@ export function protocolView({ onChoose, onSeek }) {
 
   return {
     element: h("div", { class: "protocol" }, words, area, rest, legend),
+    area,
     narration,
     /**
      * @param {import("../../model/player.js").Player} player

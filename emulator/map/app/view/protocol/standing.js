@@ -37,15 +37,15 @@ export function subnetNotes({ state, ring, viewers, labels, time }) {
 }
 
 /**
- * Names the state of each session at rest. In an incident, other lines need the room.
+ * Names the state of each healthy session, where the labels of an incident have left room.
  *
  * @param {Drawing} drawing
  */
 export function sessionNotes({ state, ring, viewers, labels }) {
   const sessions = sessionsOf(state, viewers);
-  const isAtRest = !state.links?.links?.length && sessions.every(({ tone }) => tone === "good");
-  if (!isAtRest || sessions.length > MAX_NOTED_SESSIONS) return [];
-  return sessions.map(({ node, peer, state: word }) =>
+  if (sessions.length > MAX_NOTED_SESSIONS) return [];
+  const healthy = sessions.filter(({ tone }) => tone === "good");
+  return healthy.map(({ node, peer, state: word }) =>
     note(labels.onCurve(ring.curve(node, peer), word), `${node} ${peer}`),
   );
 }
