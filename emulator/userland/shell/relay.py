@@ -38,7 +38,9 @@ class Relay:
             asyncio.create_task(self._pass_signals(), name="relay.signals"),
         ]
         edits = ctx.edit is not None
-        stream = client.exec(argv, self._feed(), prompts=can_prompt, edits=edits, **options)
+        stream = client.exec(
+            argv, self._feed(), prompts=can_prompt, edits=edits, input_on_demand=False, **options
+        )
         status = 0
         try:
             async with contextlib.aclosing(stream):
