@@ -161,7 +161,7 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     await page.type("#packet-filter", "http")
     # The capture continues behind another tab and another selection.
     await page.click("#tab-details")
-    await page.click(item(f"machine/{far}"))
+    await page.click(item("machine/etcd"))
     dot = f"getComputedStyle({found('#tab-packets')}, '::after').content.includes('capturing')"
     assert await page.evaluate(dot)
     cluster.kubectl("exec", "client", "--", "curl", "-s", "-A", HOSTILE, web["status"]["podIP"])
@@ -184,12 +184,15 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
     assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
 
-    for line, point in {
-        ".pill.tunnel": "eth0",
-        ".cable[data-ends=etcd]": "node-0 eth0 ↔ etcd",
-        ".pill.control": "eth0",
-        ".cable[data-ends=node-0]": "node-0 eth0",
-    }.items():
+    # A shared label selects the nearest node, so etcd comes between the nodes as a new selection.
+    to_etcd = ".cable[data-ends=etcd]", "node-0 eth0 ↔ etcd"
+    for line, point in (
+        (".pill.tunnel", "eth0"),
+        to_etcd,
+        (".pill.control", "eth0"),
+        to_etcd,
+        (".cable[data-ends=node-0]", "node-0 eth0"),
+    ):
         # After Stop, the next selection begins a capture.
         await page.click("#stop-capture", "Stop")
         await page.click(f".picture {line}")
