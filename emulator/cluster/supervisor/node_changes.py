@@ -143,6 +143,10 @@ class NodeChanges(ABC):
             )
             await introduce_nodes(map(plan.socket, others), plan.nodes[-1:], self._transport)
         await self._until_started(name)
+        # A removal notifies only the nodes that are ready, and this one started with the old plan.
+        remaining = {each.spec.name for each in owner.plan.nodes}
+        for removed_node in (each for each in plan.nodes if each.spec.name not in remaining):
+            await forget_node([plan.socket(name)], removed_node, self._transport)
         return name
 
     def _check_additions(self, additions: list[tuple[str, str]], rack: str = "") -> None:

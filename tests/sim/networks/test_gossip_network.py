@@ -439,6 +439,21 @@ async def test_a_restarted_daemon_deletes_the_route_to_a_node_removed_in_its_abs
     assert "10.244.1.0/24" not in (await cluster.exec("node-0", "ip", "route")).stdout
 
 
+@pytest.mark.slow
+@pytest.mark.podwire(network="gossip", nodes=3, dns=False, time="virtual", seed=1)
+async def test_a_node_learns_of_a_removal_during_its_start(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    adding = asyncio.create_task(cluster.add_node())
+    await asyncio.sleep(0.0001)
+    # The cut delays the start, and keeps gossip itself from bringing the news.
+    async with cluster.cut("node-3", "node-0,node-1,node-2", warn_if_missed=False):
+        await cluster.remove_node("node-1", force=True)
+        assert not adding.done()
+        await adding
+        members = await cluster.exec("node-3", "serf", "members", "-status", "left")
+    assert "node-1" in members.stdout
+
+
 def test_daemons_can_bypass_the_emulated_kernels(tmp_path: Path) -> None:
     async def scenario(world: World) -> None:
         one, _ = await start_nodes(world, NETWORK, tmp_path, count=2, direct=True)
