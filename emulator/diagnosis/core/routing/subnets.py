@@ -43,6 +43,8 @@ class ExhaustedRange(NamedTuple):
     claims: Mapping[str, Mapping[Prefix, Sequence[Object]]]
     # The claims that each node knows it has lost.
     lost: Mapping[str, Sequence[str]]
+    # The pods of each node that would take an address as soon as one is free.
+    waiting: Mapping[str, Sequence[Object]]
 
     @property
     def summary(self) -> str:
@@ -70,7 +72,7 @@ class ExhaustedRange(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    """A subnet of a node, and the pods in it."""
+    """A subnet of a node, and the pods that are in it or would move into it."""
 
     node: str
     subnet: Prefix
@@ -102,16 +104,28 @@ def _exhausted_range(evidence: Evidence) -> ExhaustedRange | None:
         for subnet, pods in claims.get(pod["spec"]["nodeName"], {}).items():
             if address in subnet:
                 pods.append(pod)
-    return ExhaustedRange(pod_range, claims, lost)
+    waiting: dict[str, list[Object]] = {name: [] for name in claims}
+    for pod in filter(_needs_address, evidence.all("Pod")):
+        waiting.get(dig(pod, "spec", "nodeName"), []).append(pod)
+    return ExhaustedRange(pod_range, claims, lost, waiting)
 
 
 def _claimed_subnets(claims: Mapping[str, Iterable[Prefix]]) -> set[Prefix]:
     return set[Prefix]().union(*claims.values())
 
 
+def _is_finished(pod: Object) -> bool:
+    return dig(pod, "status", "phase") in ("Succeeded", "Failed")
+
+
 def _holds_address(pod: Object) -> bool:
-    is_finished = dig(pod, "status", "phase") in ("Succeeded", "Failed")
-    return bool(dig(pod, "status", "podIP")) and not is_finished and not has_lost_sandbox(pod)
+    return bool(dig(pod, "status", "podIP")) and not _is_finished(pod) and not has_lost_sandbox(pod)
+
+
+def _needs_address(pod: Object) -> bool:
+    if dig(pod, "spec", "hostNetwork") or dig(pod, "metadata", "deletionTimestamp"):
+        return False
+    return not _is_finished(pod) and not _holds_address(pod)
 
 
 def remedy_for_waiting(exhausted: ExhaustedRange, pods: Sequence[Object]) -> str:
@@ -174,7 +188,10 @@ def _how_to_free_a_subnet(exhausted: ExhaustedRange) -> str:
     for node, subnets in exhausted.claims.items():
         # New pods would fill the first subnet again.
         for subnet in list(subnets)[1:]:
-            releasable.append(_Claim(node, subnet, subnets[subnet]))
+            pods = subnets[subnet]
+            # The waiting pods are deleted first, or they would take the freed addresses.
+            successors = exhausted.waiting[node] if pods else ()
+            releasable.append(_Claim(node, subnet, [*successors, *pods]))
     if not releasable:
         return f"Remove a node, or {exhausted.enlargement}."
 

@@ -254,6 +254,9 @@ def test_the_additional_subnet_with_the_fewest_pods_is_released() -> None:
     assert remedy() == "Wait until node-1 releases its empty subnet 10.0.0.12/30."
     action = f"Delete p13 and p14, so that node-1 releases 10.0.0.12/30, {ENLARGE}"
     assert remedy(*running("node-1", 13, 14)) == f"{action}: kubectl delete pod/p13 pod/p14"
+    # A waiting pod would take the freed address.
+    crowded = remedy(*running("node-1", 13), *waiting("next", node="node-1"))
+    assert crowded.endswith(": kubectl delete pod/next pod/p13")
     assert remedy(*running("node-1", 13), *running("node-1", 14, metadata=owned_by("Job"))) == (
         f"{action}: kubectl cordon node-1 && kubectl delete pod/p13 pod/p14"
     )
