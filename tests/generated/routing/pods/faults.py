@@ -44,6 +44,7 @@ class Faults:
         self._addresses = addresses
         # Many links carry no packets of pods.
         self._impair = partial(cluster.impair, one_way=True, warn_if_missed=False)
+        self._cut = partial(cluster.cut, one_way=True, warn_if_missed=False)
         self._active: dict[tuple[object, ...], AbstractAsyncContextManager[None]] = {}
 
     async def apply(self, graph: Graph) -> None:
@@ -93,7 +94,7 @@ class Faults:
             while not has_ended.is_set():
                 async with contextlib.AsyncExitStack() as stack:
                     if flap.is_down(self._now()):
-                        cut = self._cluster.cut(*map(name_of, link), one_way=True)
+                        cut = self._cut(*map(name_of, link))
                         await stack.enter_async_context(cut)
                     with contextlib.suppress(TimeoutError):
                         phase_s = flap.next_change_s(self._now()) + MARGIN_S
@@ -133,7 +134,7 @@ class Faults:
         for (sender, loss, delay_s), names in receivers.items():
             sides = name_of(sender), ",".join(names)
             if loss == 1.0:
-                fault = partial(self._cluster.cut, *sides, one_way=True)
+                fault = partial(self._cut, *sides)
             else:
                 fault = partial(self._impair, *sides, loss=100 * loss, delay=delay_s)
             yield (*sides, loss, delay_s), fault
