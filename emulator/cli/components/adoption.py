@@ -13,8 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.files.textfile import STDIN, read_text_file
-from podwire.emulator.cli.components.cluster_options import given_settings, plan_with, request_with
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.cli.components.cluster_options import (
+    given_settings,
+    is_stored_file,
+    plan_with,
+    request_with,
+)
 from podwire.emulator.cli.components.etcd_access import PASSWORD_VARIABLE
 from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
@@ -226,22 +231,16 @@ def _given_to_node(args: argparse.Namespace) -> tuple[str, SharedSettings]:
     except UsageError as error:
         name, given = given_settings(argparse.Namespace(**{**vars(args), "file": None}))
         plane = last_settings(cluster_directory(name))
-        if plane is None or not _is_stored_file(args.file, plane):
+        if plane is None or not is_stored_file(args.file, plane):
             raise
         warning = f"{error}; using the content that the control plane started with"
         print(f"podwire: warning: {warning}", file=sys.stderr, flush=True)
         return name, given
 
 
-def _is_stored_file(path: str | None, plane: SharedSettings) -> bool:
-    if path in (None, STDIN) or plane.text is None:
-        return False
-    return os.path.realpath(str(path)) == plane.file
-
-
 def _can_join(given: SharedSettings, plane: SharedSettings, *, is_open: bool) -> bool:
     """Return whether a node can use its file, although the control plane has other content."""
-    if given.text == plane.text or not _is_stored_file(given.file, plane):
+    if given.text == plane.text or not is_stored_file(given.file, plane):
         return True
     try:
         settings = given.adopting(plane)

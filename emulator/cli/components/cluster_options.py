@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents import networks
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import STDIN
 from podwire.emulator.base.real_time import require_linux
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.up import (
@@ -65,10 +66,14 @@ def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = Fals
     )
 
 
-def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
-    """Return the cluster's name, and the settings on the command line."""
+def given_settings(args: argparse.Namespace, text: str | None = None) -> tuple[str, SharedSettings]:
+    """Return the cluster's name, and the settings on the command line.
+
+    ``text`` replaces the content of the cluster file.
+    """
     _check_network_option(args.network)
-    text = read_file(args.file)
+    if text is None:
+        text = read_file(args.file)
     endpoints = () if args.etcd_endpoints is None else _endpoints(args.etcd_endpoints)
     # A component restarts by executing its command again, and then needs the password.
     access = etcd_access(args, keeps_variable=True)
@@ -87,6 +92,13 @@ def given_settings(args: argparse.Namespace) -> tuple[str, SharedSettings]:
         args.server,
         _shared_topology(topology_of(args, text)),
     )
+
+
+def is_stored_file(path: str | None, plane: SharedSettings) -> bool:
+    """Return whether a control plane ran with this cluster file, and stored its content."""
+    if path in (None, STDIN) or plane.text is None:
+        return False
+    return os.path.realpath(str(path)) == plane.file
 
 
 def _shared_topology(fields: dict[str, Any] | None) -> dict[str, Any] | None:

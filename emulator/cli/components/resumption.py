@@ -6,12 +6,18 @@ may be empty, or have another cluster, even at the same address.
 
 from __future__ import annotations
 
+import argparse
 import asyncio
+import os
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
+from podwire.emulator.cli.components.cluster_options import (
+    given_settings,
+    is_stored_file,
+    plan_with,
+)
 from podwire.emulator.cli.components.etcd_port import moved_endpoints
 from podwire.emulator.cli.components.launch import own_container
 from podwire.emulator.cli.lifecycle.up import read_file
@@ -26,7 +32,6 @@ from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.settings_file import last_settings
 
 if TYPE_CHECKING:
-    import argparse
     import logging
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
@@ -40,8 +45,19 @@ class Resumption:
     """
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self._name, given = given_settings(args)
         self._is_open: bool = args.is_open
+        # Why the cluster file's stored content is used instead of the file.
+        self._file_error: UsageError | None = None
+        try:
+            self._complete(*given_settings(args))
+        except UsageError as error:
+            if (text := _fallback_text(args)) is None:
+                raise
+            self._complete(*given_settings(args, text))
+            self._file_error, self.depends_on_etcd = error, True
+
+    def _complete(self, name: str, given: SharedSettings) -> None:
+        self._name = name
         self._last = last_settings(cluster_directory(self._name)) or NO_CLUSTER
         endpoints = given.etcd_endpoints or moved_endpoints(self._last.etcd_endpoints)
         self._given = given._replace(etcd_endpoints=endpoints)
@@ -63,6 +79,10 @@ class Resumption:
     async def settle(self, log: logging.Logger) -> None:
         """Wait for etcd, and keep the omitted settings of the cluster that it has."""
         stored = labeled_cluster(await _wait_for_label(self.plan, log), self._last)
+        if self._file_error:
+            if stored != self._last:
+                raise self._file_error
+            log.warning("%s; using the content of the last run", self._file_error)
         settings = resuming(self._given, stored)
         if stored == self._last and changes_primary_family(stored, settings):
             raise UsageError(
@@ -125,6 +145,18 @@ class Resumption:
             f"To keep it, pass --ip-family={stored.ip_family}; for a new cluster, stop all "
             f"components, run '{down}', and use an empty etcd"
         )
+
+
+def _fallback_text(args: argparse.Namespace) -> str | None:
+    """Return the stored content of the cluster file, if it may replace an unusable edit.
+
+    That holds only under Compose, which also restarts the control plane for unrelated changes.
+    """
+    if not os.environ.get("PODWIRE_COMPOSE_SERVICE"):
+        return None
+    name, _ = given_settings(argparse.Namespace(**{**vars(args), "file": None}))
+    last = last_settings(cluster_directory(name)) or NO_CLUSTER
+    return last.text if is_stored_file(args.file, last) else None
 
 
 async def _wait_for_label(plan: ClusterPlan, log: logging.Logger) -> str:

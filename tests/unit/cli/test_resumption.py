@@ -185,3 +185,25 @@ def test_unused_measurements_cause_a_warning_but_are_no_shared_setting(
     assert capsys.readouterr().err.count("warning: topology: the links' 'metric' has no") == 1
     # A node of an earlier release compares its own text with this one.
     assert stored[0] == stored[1]
+
+
+@pytest.mark.parametrize("edit", ["nodes: 4\nbogus: 1", "nodes: [", "name: Not Valid"])
+def test_only_compose_resumes_despite_an_invalid_edit(
+    plane: Plane, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, edit: str
+) -> None:
+    before = plane.start("five --network=calico")
+    Path("five").write_text(edit)
+    with pytest.raises(UsageError) as in_terminal:
+        plane.start("five")
+
+    monkeypatch.setenv("PODWIRE_COMPOSE_SERVICE", "controlplane")
+    assert plane.start("five --network=") == before
+    assert f"{in_terminal.value}; using the content of the last run" in caplog.text
+    assert plane.start("five --network=gossip").network.name == "gossip"
+
+    Path("other").write_text(edit)
+    with pytest.raises(UsageError, match="other"):
+        plane.start("other")
+    plane.label.return_value = ""  # an empty etcd makes it a first start
+    with pytest.raises(UsageError, match="five"):
+        plane.start("five")
