@@ -24,6 +24,8 @@ from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.cli.lifecycle.demo_output import show, show_headers
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.start_records import cluster_records
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.routing_state import Route, RoutingState
 from podwire.emulator.kube.client.config import KubeConfig
@@ -117,8 +119,11 @@ class Welcome:
                 print("No packet is shown: that needs a DNS pod, and a second working node.")
                 return
             async with NodeClient(self._path.source["control"]) as source:
+                await _wait_for_route(source, self._path)
+                packets, output = await _ping(source, self._path)
+                # Only now, because the route may have changed before a request got through.
                 await _show_route(source, self._path, status["network"])
-                await _show_packet(source, self._path)
+            _show_packet(packets, output, self._path, self._nodes)
 
     async def _wait_for_dns(self, status: ClusterStatus) -> list[Object]:
         """Return the ready DNS pods, once they have started and none is about to move."""
@@ -149,7 +154,8 @@ class Welcome:
         """Print lines that can be pasted, so they are neither wrapped nor aligned."""
         compose, podwire = self._compose, f"{self._compose} exec ui podwire"
         kubeconfig = f"podwire kubeconfig --raw --server {shlex.quote(self._server)} > kubeconfig"
-        added = sum(node["name"] not in FIXED_NODES for node in self._nodes)
+        nodes = {node["name"] for node in self._nodes} | _running_components()
+        added = len(nodes - {"controlplane", *FIXED_NODES})
         sections = {
             "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:": [
                 f"{podwire} ui",
@@ -191,6 +197,12 @@ class Welcome:
             observe = ["trace", "-n", DNS_NAMESPACE, source, self._path.pod]
         commands = (["cut", source, target], observe, ["heal", source, target])
         return [f"{podwire} {shlex.join(words)}" for words in commands]
+
+
+def _running_components() -> set[str]:
+    """Return the components with a process, including those that are still starting."""
+    records = cluster_records(cluster_directory(selected_cluster()))
+    return {each.switch.name for each in records if (seen := each.observe()) and seen.is_alive}
 
 
 def _is_ready(pod: Object) -> bool:
@@ -245,8 +257,8 @@ async def _node_row(node: ComponentStatus) -> tuple[str, str, str]:
     return node["name"], f"udp {sockets}", prefixes or "none yet"
 
 
-async def _show_route(source: NodeClient, path: _Path, network: str) -> None:
-    """Print the most specific route to the pod, other than the default route."""
+async def _wait_for_route(source: NodeClient, path: _Path) -> Route:
+    """Return the most specific route to the pod, other than the default route."""
     name, address = path.source["name"], ipaddress.ip_address(path.address)
 
     async def best_route() -> Route | None:
@@ -262,6 +274,12 @@ async def _show_route(source: NodeClient, path: _Path, network: str) -> None:
         route = None
     if route is None:
         raise PodwireError(f"{name} has no route to the pods of {path.target['name']}")
+    return route
+
+
+async def _show_route(source: NodeClient, path: _Path, network: str) -> None:
+    name, address = path.source["name"], ipaddress.ip_address(path.address)
+    route = await _wait_for_route(source, path)
     origin = _ROUTE_ORIGINS.get((network, route.protocol), "has this route")
     argv = ["ip", *(["-6"] if address.version == 6 else []), "route", "show", route.prefix]
     routes = (await run_on_node(source, argv)).stdout
@@ -269,26 +287,36 @@ async def _show_route(source: NodeClient, path: _Path, network: str) -> None:
     show([f"{name}$ {shlex.join(argv)}", *routes.splitlines()])
 
 
-async def _show_packet(source: NodeClient, path: _Path) -> None:
-    """Ping the pod until it replies, and print the headers with which a request left the node."""
+async def _ping(source: NodeClient, path: _Path) -> tuple[list[CapturedPacket], str]:
+    """Ping the pod until it replies; return the packets on the node's eth0, and ping's output."""
     near, far = path.source["name"], path.target["name"]
     ping = ["ping", "-c", "1", "-i", "0.2", "-w", str(CONVERGENCE_S), path.address]
     async with capture(source, path.source["ip"], "eth0") as packets:
         done = await run_on_node(source, ping)
     if done.exit_code != 0:
         raise PodwireError(f"the pod {path.pod} on {far} does not reply to a ping from {near}")
+    return list(packets), done.stdout
+
+
+def _show_packet(
+    packets: list[CapturedPacket], output: str, path: _Path, nodes: list[ComponentStatus]
+) -> None:
+    """Print the headers with which the last request left the node, and the reply."""
+    near, far = path.source["name"], path.target["name"]
     requests = [each for each in packets if _is_ping_to(path.address, each)]
     if not requests:
         print(f"\nA DNS pod on {far} replies to a ping, but the request cannot be decoded on eth0.")
         return
     packet = requests[-1]
     notes: dict[object, str] = {
-        (path.source["ip"], path.target["ip"]): f"# the nodes: {near} to {far}",
-        ((packet.inner or packet).src, path.address): f"# {near} to the pod",
+        (path.source["ip"], node["ip"]): f"# the nodes: {near} to {node['name']}"
+        + ("" if node is path.target else ", which relays it")
+        for node in nodes
     }
+    notes[(packet.inner or packet).src, path.address] = f"# {near} to the pod"
     print(f"\nA ping to a DNS pod on {far}, captured as it left {near}:")
     show_headers(packet.data, notes)
-    show(line for line in done.stdout.splitlines() if " bytes from " in line)
+    show(line for line in output.splitlines() if " bytes from " in line)
 
 
 def _is_ping_to(address: str, packet: CapturedPacket) -> bool:

@@ -11,6 +11,7 @@ import re
 import shlex
 import signal
 from typing import TYPE_CHECKING, Final
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
@@ -123,6 +124,9 @@ def test_the_commands_keep_the_settings_and_show_a_detour(home: Path) -> None:
 
         (relay,) = {"kube-0", "kube-1", "node-1"} - set(cut.split())
         paste(cut)
+        tour = run_service(podwire)
+        (next_hop,) = re.findall(r" via (\S+) dev ", tour)
+        assert re.search(rf"> {next_hop} +# the nodes: \S+ to {relay}, which relays it", tour), tour
         wait_for("the third node relays", lambda: relay in paste(trace))
         paste(heal)
         wait_for("the detour ends", lambda: relay not in (paste(trace) or relay))
@@ -160,9 +164,15 @@ def test_a_broken_cluster_gets_a_message_and_the_commands(
         terminals.interrupt("kube-1")
         assert re.search(r"kube-1 +\(stopped\)", welcome())
 
+        terminals.role("node-1", "node", "--name", "node-1", "--cluster", podwire.name)
+        wait_for("the new node is listed", lambda: "node-1" in str(podwire.status()["nodes"]))
         terminals.running["controlplane"].send_signal(signal.SIGKILL)
         terminals.running["controlplane"].wait(60)
         assert re.match(r"The tour ends here: .*controlplane", welcome())
+
+        # The commands do not depend on the nodes that the tour has seen.
+        monkeypatch.setattr(compose_welcome, "fetch_status", AsyncMock(side_effect=TimeoutError))
+        assert f"PODWIRE_NETWORK=calico {COMPOSE} up -d --scale node=1" in welcome()
 
 
 def test_an_older_image_prints_its_three_commands(tmp_path: Path) -> None:
