@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 # How often it checks that the cluster is still running.
 POLL_S: Final = 0.5
+# How long the server may take to end before it is cancelled again.
+CLEANUP_S: Final = 3.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -78,17 +80,17 @@ async def _run(args: argparse.Namespace, forwarded: tuple[str, int] | None) -> i
             return 0
     work = _as_service(args, forwarded) if forwarded else _in_terminal(args)
     server = asyncio.create_task(work, name="ui.server")
-
-    def stop() -> None:
-        # A second signal must not interrupt the cleanup.
-        if not server.cancelling():
-            server.cancel()
-
+    # An event, because a second signal must not interrupt the cleanup.
+    must_end = asyncio.Event()
+    server.add_done_callback(lambda _: must_end.set())
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # nohup ignores SIGHUP.
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
-            asyncio.get_running_loop().add_signal_handler(number, stop)
-    await asyncio.wait([server])
+            asyncio.get_running_loop().add_signal_handler(number, must_end.set)
+    await must_end.wait()
+    # A request that fails at the same moment can swallow a cancellation.
+    while server.cancel():
+        await asyncio.wait([server], timeout=CLEANUP_S)
     if not server.cancelled():
         server.result()
     elif ClusterDirectory(args.name).is_running():

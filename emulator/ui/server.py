@@ -53,7 +53,10 @@ class Handler:
         if tasks:
             await asyncio.wait(tasks, timeout=SHUTDOWN_TIMEOUT_S)
         await self._proxy.aclose()
-        await self._source.aclose()
+        # A poller's task can lose its cancellation to the error of a connection that just broke.
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SHUTDOWN_TIMEOUT_S):
+                await self._source.aclose()
 
     async def handle(self, http: web.BaseRequest) -> web.StreamResponse:
         """Serve a request; errors become Kubernetes Status objects."""
