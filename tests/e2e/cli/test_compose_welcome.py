@@ -154,6 +154,7 @@ def test_a_broken_cluster_gets_a_message_and_the_commands(
         podwire.podwire("heal")
 
         podwire.kubectl("scale", "-n", "kube-system", "deploy/coredns", "--replicas=0")
+        wait_for("the DNS pods are gone", lambda: not dns_addresses(podwire))
         assert "No packet is shown: that needs a DNS pod" in welcome()
 
         monkeypatch.setattr(compose_welcome, "DNS_TIMEOUT_S", 1)
