@@ -264,6 +264,21 @@ async def test_the_packet_filter_searches_and_excludes_by_message(page: Page) ->
     assert dict(zip(expected, listed, strict=True)) == expected
 
 
+async def test_the_protocol_view_has_no_detour_from_or_to_a_stopped_node(page: Page) -> None:
+    counts = await page.evaluate("""(async () => {
+      const { ProtocolState } = await import("./model/protocol/state.js");
+      const { detoursOf } = await import("./model/protocol/summary.js");
+      const state = new ProtocolState();
+      for (const [node, peer, via] of ["acb", "bcc", "cab"])
+        state.apply({ kind: "route", node, peer, via, at: 0 });
+      return ["up", "down", "hung"].map((status) => {
+        state.apply({ kind: "status", node: "c", state: status, at: 1 });
+        return detoursOf(state, ["a", "c"]).length;
+      });
+    })()""")
+    assert counts == [2, 0, 0]
+
+
 @pytest.mark.thorough("route", "forwarding", "tunnel")
 @pytest.mark.parametrize(
     ("fault", "repair"),

@@ -65,3 +65,14 @@ async def test_a_line_of_five(podwire_cluster: Cluster) -> None:
     nodes["node-0"]["detours"] = {"node-4": "node-1"}
     nodes["node-1"]["detours"] = {"node-4": "node-0"}
     assert drawn(Snapshot(evidence.with_facts(nodes=nodes)), "machine/node-0")[0] == set()
+
+
+@pytest.mark.podwire(time="virtual", nodes=3, network="gossip", dns=False)
+async def test_no_detour_leads_to_a_node_without_power(podwire_cluster: Cluster) -> None:
+    async with podwire_cluster.poweroff("node-2"):
+        evidence = await evidence_of(podwire_cluster)
+    nodes = {name: {**node, "detours": {}} for name, node in evidence.nodes.items()}
+    nodes["node-0"]["detours"] = {"node-2": "node-1"}
+    snapshot = Snapshot(evidence.with_facts(nodes=nodes))
+    for selected in ("", "machine/node-0"):
+        assert drawn(snapshot, selected)[0] == set()

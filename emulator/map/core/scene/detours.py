@@ -63,6 +63,9 @@ class Detour(NamedTuple):
 def lay_detours(evidence: Evidence, layout: Layout, selected: str) -> list[Detour]:
     """Lay the longest paths through relays, or those of the selected machine or link."""
     paths = _selected_paths(selected, evidence) or _all_paths(evidence)
+    # Peers try relays towards a stopped node too, until they have declared it dead.
+    down = {name for name, state in layout.inventory.states.items() if state.is_down}
+    paths = [names for names in paths if down.isdisjoint((names[0], names[-1]))]
     laid_hops: set[frozenset[str]] = set()
     detours = []
     for names in _longest(paths):

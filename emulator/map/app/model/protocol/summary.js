@@ -145,8 +145,13 @@ export function lossesOf(state) {
   return [...groups.values()];
 }
 
+/** @param {State} state */
+const isStopped = (state, name) =>
+  ["down", "hung", "silent"].includes(state.members.get(name)?.status?.state ?? "");
+
 /**
  * Returns the paths from these nodes that lead through a relay; a path and its reverse are one.
+ * Those from or to a stopped node are left out, because they deliver nothing.
  *
  * @param {State} state
  * @param {string[]} senders
@@ -158,6 +163,7 @@ export function detoursOf(state, senders) {
     for (const { peer: to, via = "", at } of state.members.get(from)?.routes.values() ?? []) {
       // A next hop that is not on the ring can be a router, and that is no detour.
       if (via === to || !state.members.has(via)) continue;
+      if (isStopped(state, from) || isStopped(state, to)) continue;
       const path = pathOf(state, from, to);
       const reverse = path.arrives && found.get(JSON.stringify([from, ...path.hops.toReversed()]));
       if (reverse) reverse.isMutual = true;
