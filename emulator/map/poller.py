@@ -29,7 +29,12 @@ from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.effects import pointing_to_cause
 from podwire.emulator.map.core.frame import Observation
-from podwire.emulator.map.core.last_known import as_last_known, last_known, without_objects
+from podwire.emulator.map.core.last_known import (
+    as_last_known,
+    last_known,
+    last_subnets,
+    without_objects,
+)
 from podwire.emulator.map.core.lateness import (
     Delay,
     Lateness,
@@ -293,6 +298,7 @@ class Poller:
             loads=self._traffic.loads(),
             nic_loads=self._traffic.nic_loads(),
             last_known=kept,
+            last_subnets=last_subnets(evidence, self._events.last),
             notes=() if self._is_large else tuple(self._outcomes.notes),
             stuck_pods=tuple(stuck_pod_notes([*findings, *self._candidate_findings], evidence)),
             is_partly_checked=self._is_large,

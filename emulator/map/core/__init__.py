@@ -11,7 +11,7 @@ output is a *frame* (``frame``): the JSON that the viewer's page shows.  Everyth
     timers                  the countdowns that decide what happens next
     conversations, traffic  the nodes' packet counts, and the rates of flows
     effects                 the findings about pods that fail because of another fault
-    last_known              the findings that outlast an outage of the API server
+    last_known              the findings and subnets that outlast an outage
     pace                    how often the cluster is polled
 
 Only ``events``, ``traffic`` and ``pace.Rationing`` keep state between polls.

@@ -1,4 +1,4 @@
-"""Keeps the findings that cannot be checked while the API server is unavailable.
+"""Keeps what cannot be read at present: findings without the API server, and nodes' subnets.
 
 Many findings, such as a Service without endpoints, are derived from the API's objects.  Without the
 objects they would vanish from the map, as if the outage had resolved them.  The map therefore keeps
@@ -52,6 +52,18 @@ def _findings_that_need_objects(snapshot: Snapshot, api_error: str) -> list[Find
     remaining = diagnose(without_objects(snapshot.evidence, api_error))
     visible = {(finding.kind, finding.node) for finding in remaining}
     return [finding for finding in snapshot.findings if (finding.kind, finding.node) not in visible]
+
+
+def last_subnets(evidence: Evidence, last: Snapshot | None) -> dict[tuple[str, int], Sequence[str]]:
+    """Return the subnets of the nodes that no longer respond, to which peers may still route."""
+    if last is None:
+        return {}
+    unread = evidence.topology.by_name.keys() - evidence.nodes.keys()
+    subnets = {known: value for known, value in last.last_subnets.items() if known[0] in unread}
+    for name in unread & last.evidence.nodes.keys():
+        for earlier in (last.evidence, *map(last.evidence.of_version, last.evidence.versions)):
+            subnets[name, earlier.version] = earlier.nodes[name]["subnets"]
+    return subnets
 
 
 def as_last_known(finding: Finding) -> Finding:

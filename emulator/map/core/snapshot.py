@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
     from podwire.emulator.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.diagnosis.core.model.finding import Finding
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
@@ -104,6 +106,8 @@ class Snapshot:
     stuck_pods: tuple[Finding, ...] = ()
     # Whether the cluster is too large for the map to follow its connections and calls.
     is_partly_checked: bool = False
+    # The pods' subnets of the nodes that no longer respond, by name and IP version.
+    last_subnets: Mapping[tuple[str, int], Sequence[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ import pytest
 from tests.sim.diagnosis.test_addons import GATEWAY_API, causes, define, put
 from tests.sim.map.test_live import texts, watching
 from tests.support.builders import pod, service
-from tests.support.cluster.diagnosis import set_scene, sh
+from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import Scenario, observe
 
@@ -126,3 +126,12 @@ async def test_the_finding_of_a_partition_separates_its_sides(podwire_cluster: C
     async with podwire_cluster.cut("node-0", "node-1,node-2"):
         cause = (await podwire_cluster.diagnose())[0].cause
     assert "The links that connect node-0 with node-1 and node-2 are cut" in cause
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_a_node_without_power_keeps_its_subnet(podwire_cluster: Cluster) -> None:
+    (subnet,) = (await evidence_of(podwire_cluster)).nodes["node-1"]["subnets"]
+    async with watching(podwire_cluster) as frame, podwire_cluster.poweroff("node-1"):
+        await asyncio.sleep(5)  # of virtual time, for several polls
+        assert f"node-1, no power, 172.17.4.202, {subnet}" in str(frame["scene"])

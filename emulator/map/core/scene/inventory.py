@@ -56,6 +56,7 @@ class Inventory:
     services: Mapping[str, Service]
     link_faults: list[FaultBetween]
     is_dual_stack: bool
+    last_subnets: Mapping[tuple[str, int], Sequence[str]]
 
 
 def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
@@ -74,6 +75,7 @@ def inventory_of(snapshot: Snapshot, view: View) -> Inventory:
         services={service.key: service for service in _services(snapshot, view)},
         link_faults=faults,
         is_dual_stack=len(evidence.versions) > 1,
+        last_subnets=snapshot.last_subnets,
     )
 
 

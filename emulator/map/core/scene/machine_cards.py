@@ -100,7 +100,7 @@ def machine_card(machine: Machine, evidence: Evidence, layout: Layout) -> Elemen
     box = layout.boxes[card]
     state = layout.inventory.states[machine.name]
     pods = layout.inventory.pods_on.get(machine.name, [])
-    addresses = [_addresses(machine.name, version) for version in per_ip_version(evidence)]
+    addresses = [_addresses(machine.name, version, layout) for version in per_ip_version(evidence)]
     note = _note(machine, addresses[0].address)
 
     if box.h < _TWO_LINES_HEIGHT:
@@ -126,9 +126,9 @@ def machine_card(machine: Machine, evidence: Evidence, layout: Layout) -> Elemen
     )
 
 
-def needs_subnet_line(machine: Machine, evidence: Evidence, box: Box) -> bool:
+def needs_subnet_line(machine: Machine, evidence: Evidence, layout: Layout, box: Box) -> bool:
     """Return whether a machine's subnets, those of IPv6 if any, do not fit beside its address."""
-    address, subnets = _addresses(machine.name, evidence.of_version(max(evidence.versions)))
+    address, subnets = _addresses(machine.name, evidence.of_version(max(evidence.versions)), layout)
     return width_of(address + subnets) + _SUBNET_GAP > box.w - _LINE_PADDING
 
 
@@ -165,12 +165,13 @@ def _machine_label(
     return join_present(", ", *facts)
 
 
-def _addresses(name: str, evidence: Evidence) -> _Addresses:
+def _addresses(name: str, evidence: Evidence, layout: Layout) -> _Addresses:
     machine = evidence.topology.by_name[name]
     node = evidence.nodes.get(name)
+    last_known = layout.inventory.last_subnets.get((name, evidence.version), ())
     return _Addresses(
         address=format_ip(machine.ip) if machine.interfaces else f"on {machine.runs_on}",
-        subnets=", ".join(map(_as_prefix, node["subnets"])) if node else "",
+        subnets=", ".join(map(_as_prefix, node["subnets"] if node else last_known)),
     )
 
 

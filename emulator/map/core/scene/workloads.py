@@ -130,7 +130,7 @@ def _needs_subnet_line(layout: Layout, evidence: Evidence, hosts: Sequence[Machi
     """Return whether the subnets of any host that has a card do not fit beside its address."""
     for host in hosts:
         box = layout.boxes.get(key("machine", host.name))
-        if box and needs_subnet_line(host, evidence, box):
+        if box and needs_subnet_line(host, evidence, layout, box):
             return True
     return False
 
