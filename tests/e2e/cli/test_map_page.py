@@ -184,6 +184,10 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
     assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
 
+    await page.type("#packet-filter", "tcp.port==80")
+    hint = f"getComputedStyle({found('.packet-list [role=rowgroup]')}, '::before').content"
+    await page.until(f"{hint}.includes('tcp 80 -dns')")
+
     # A shared label selects the nearest node, so etcd comes between the nodes as a new selection.
     to_etcd = ".cable[data-ends=etcd]", "node-0 eth0 ↔ etcd"
     for line, point in (
@@ -245,6 +249,9 @@ async def test_the_packet_filter_searches_and_excludes_by_message(page: Page) ->
     expected = {
         "": [1, 2, 3],
         "bgp -keepalive": [2, 3],
+        "bgp !keepalive": [2, 3],
+        "not keepalive ! open": [2],
+        "notification": [],
         "KEEP": [1, 2],
         "node-1": [1, 2],
         "-node-1 -": [3],

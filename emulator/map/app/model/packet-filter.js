@@ -28,13 +28,14 @@ export function searchedTexts(packet) {
 }
 
 /**
- * Returns a test for whether a text has all words of a filter, except those after a "-".
+ * Returns a test for whether a text has all words of a filter, except those after "-", "!" or "not".
  *
  * @param {string} filter
  * @returns {(texts: string[]) => boolean}
  */
 export function parseFilter(filter) {
-  const words = filter.split(/\s+/).filter((word) => word && word !== "-");
+  const normalized = filter.replace(/(?<!\S)(?:!\s*|not\s+)/g, "-");
+  const words = normalized.split(/\s+/).filter((word) => word && word !== "-");
   const terms = words.map((word) => ({
     isWanted: !word.startsWith("-"),
     pattern: patternOf(word.replace(/^-/, "")),
