@@ -184,6 +184,16 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     _, _, request, _ = pcapng.parse_blocks(saved.read_bytes())
     assert pcapng.parse_packet(request.body).data.hex() == "".join(await texts(page, ".hex > *"))
 
+    # Only the pane is narrowed, so that the picture does not move before the next clicks.
+    left, right = await page.evaluate("""((pane) => {
+      pane.style.width = "390px";
+      const summary = pane.querySelector("[role=gridcell]:last-child").getBoundingClientRect();
+      const origin = pane.getBoundingClientRect().left;
+      pane.style.width = "";
+      return [summary.left - origin, summary.right - origin];
+    })(document.querySelector(".capture"))""")
+    assert left + 200 < right <= 390
+
     await page.type("#packet-filter", "tcp.port==80")
     hint = f"getComputedStyle({found('.packet-list [role=rowgroup]')}, '::before').content"
     await page.until(f"{hint}.includes('tcp 80 -dns')")
