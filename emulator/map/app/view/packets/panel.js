@@ -72,7 +72,8 @@ export class PacketsPanel {
     this.#stream = new MapStream(signal, (line) => this.#receive(line), onError, options);
     this.#points.onchange = () => {
       const name = this.#points.value;
-      this.#begin(this.#choices.find((point) => point.name === name));
+      const chosen = this.#choices.find((point) => point.name === name);
+      if (chosen) this.#begin(chosen);
       onChoose(name);
     };
     this.#filter.oninput = () => {
@@ -141,11 +142,13 @@ export class PacketsPanel {
 
   /** @param {CapturePoint[]} points */
   #showChoices(points) {
+    const current = this.#point;
+    if (!current) return;
     // A machine that is down lists fewer interfaces, which must not end a capture.
-    const isListed = points.some(({ name }) => name === this.#point.name);
-    this.#choices = isListed ? points : [...points, this.#point];
+    const isListed = points.some(({ name }) => name === current.name);
+    this.#choices = isListed ? points : [...points, current];
     patch(this.#points, ...this.#choices.map(({ name, label }) => option(name, label)));
-    if (this.#points.value !== this.#point.name) this.#points.value = this.#point.name;
+    if (this.#points.value !== current.name) this.#points.value = current.name;
   }
 
   /** @param {CapturePoint} point */
