@@ -74,16 +74,16 @@ class Node(NodeHandle):
 
     @must_be_awaited
     async def routes(self, to: str | None = None) -> tuple[Route, ...]:
-        """Return the routes of the kernel's main table, and gossip's to other nodes' addresses.
-
-        Those have another ``table``, and their first relay as ``via``.  They exist only while
-        packets for such an address take a detour.
+        """Return the routes of the kernel's main table.
 
         If ``to`` is a prefix, only the routes to exactly that prefix are returned.  If it is an
-        address, the result is its best match, which may be the default route.
+        address, the result is its best match, which may be the default route.  Both also find
+        gossip's detours to the nodes' own addresses, which have another ``table``.
         """
         routes = (await self._read()).routes
-        return routes if to is None else select_routes(routes, to)
+        if to is None:
+            return tuple(route for route in routes if route.table == "main")
+        return select_routes(routes, to)
 
     @must_be_awaited
     async def sessions(self, peer: str | None = None) -> tuple[Session, ...]:

@@ -90,7 +90,7 @@ def test_a_healthy_ring_shows_the_relays_and_has_no_finding(family: str) -> None
             near = cluster.node("node-0")
             (route,) = await near.routes(address)
             assert (route.via, route.table, route.protocol) == ("node-1", "7946", "gossip")
-            assert {each.table for each in await near.routes()} == {"main", "7946"}
+            assert {each.table for each in await near.routes()} == {"main"}
             (to_neighbor,) = await near.routes("172.17.4.202" if family == "ipv4" else "::1:1")
             assert to_neighbor.table == "main"
 
@@ -142,7 +142,8 @@ def test_a_trace_across_a_cut_mentions_the_setting() -> None:
             cause = (await traced(cluster)).cause
             assert cause.startswith("The link node-0 ↔ node-3 is cut")
             assert SETTING in cause
-            assert {each.table for each in await cluster.node("node-0").routes()} == {"main"}
+            (route,) = await cluster.node("node-0").routes(FAR)
+            assert route.table == "main"
 
     podwire.run(main, time="virtual", seed=1)
 
