@@ -27,6 +27,7 @@ IN_CI = (
     "replays-fefc9292/payments",
     "replays-49519e7b/payments",
     "replays-84be28f3/payments",
+    "replays-7a8b8012/payments",
 )
 ONE_FOR_EACH_EXAMPLE = sorted(Path(__file__).parent.glob("replays-9278417b/*.yaml"))
 

@@ -15,7 +15,7 @@ from podwire.emulator.kube.client.announcements import ANNOUNCEMENT, announced_c
 from tests.released.checkout import THIS, Checkout, unpack
 from tests.released.kube_objects import lacks, objects
 from tests.released.test_cluster_homes import CHANGING, WELCOME, stored_homes
-from tests.released.write import changes
+from tests.released.write import INSTALLED, changes
 from tests.support.harness import Podwire, wait_for
 from tests.support.upstream import CURRENT, server_directory
 
@@ -38,6 +38,7 @@ HOMES = stored_homes(
     "cluster-1-fefc9292-gossip",
     "cluster-1-49519e7b-calico",
     "cluster-1-84be28f3-flannel",
+    "cluster-1-7a8b8012-calico-vxlan",
     "cluster-2-real",
 )
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if
@@ -98,6 +99,20 @@ def check_announcement(cluster: Podwire, kubectl: Callable[..., str], url: str) 
     wait_for(
         f"{mac} answers ARP", lambda: mac in cluster.node(other, *arping, check=False).out.lower()
     )
+
+
+def check_pods_connect(cluster: Podwire) -> None:
+    """Check that the pod of the DaemonSet ``cleaner`` on each node reaches that on the other."""
+
+    def reaches(source: str, target: str) -> bool:
+        listed = cluster.kubectl("get", "pods", "-n", "shop", "-l", "app=cleaner", "-o", "json")
+        pods = {pod["spec"]["nodeName"]: pod for pod in json.loads(listed.out)["items"]}
+        ping = ("ping", "-c1", "-W1", pods[target]["status"].get("podIP", ""))
+        name = pods[source]["metadata"]["name"]
+        return cluster.kubectl("exec", "-n", "shop", name, "--", *ping, check=False).code == 0
+
+    wait_for("node-0's pod reaches node-1's", lambda: reaches("node-0", "node-1"))
+    wait_for("node-1's pod reaches node-0's", lambda: reaches("node-1", "node-0"))
 
 
 def check_journal(cluster: Podwire, stored: list[dict[str, Any]]) -> None:
@@ -165,6 +180,8 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             url = f"http://{kubectl('get', '-n', 'shop', 'gateway/door', '-o', path)}/shop/"
             wait_for(f"{url} answers", lambda: WELCOME in page())
             check_announcement(cluster, kubectl, url)
+        if folder.name in INSTALLED:
+            check_pods_connect(cluster)
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out
         if (folder / "changes.json").exists():

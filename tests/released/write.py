@@ -58,7 +58,9 @@ if TYPE_CHECKING:
 
 INPUTS = Path(__file__).parent / "inputs"
 NETWORKS = ("flannel", "calico", "gossip", "weave")
-CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks", "gateway", "real")
+# These start without a pod network, which the manifest ``inputs/NAME-manifest.yaml`` installs.
+INSTALLED = ("calico-bird", "calico-vxlan")
+CLUSTERS = (*NETWORKS, *INSTALLED, "flannel-dual", "gossip-dual", "calico-racks", "gateway", "real")
 EXAMPLES = ("checkout", "election", "leases", "payments", "storefront")
 RACKS = ("--network", "calico", "--racks", "2", "--nodes", "2", "--ip-family", "dual")
 IMAGES = ("shop:1", "registry.example/acme/tool:2")
@@ -152,6 +154,9 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     def kubectl(*argv: str) -> str:
         return checkout.run("kubectl", "--kubeconfig", kubeconfig, *argv)
 
+    if network in INSTALLED:
+        kubectl("apply", "-f", str(INPUTS / f"{network}-manifest.yaml"))
+        kubectl("rollout", "status", "-n", "kube-system", "daemonset/calico-node", "--timeout=60s")
     kubectl("apply", "-f", str(INPUTS / "shop.yaml"))
     if network == "flannel":
         kubectl("apply", "-f", str(INPUTS / "kinds.yaml"))
@@ -170,6 +175,8 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     for workload in ("deployment/web", "daemonset/cleaner"):
         kubectl("rollout", "status", "-n", "shop", workload, "--timeout=60s")
     kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
+    # Otherwise the resumed cluster would replace one of them.
+    wait_for("the DNS pods are spread", lambda: _are_dns_pods_spread(kubectl))
     kubectl("patch", "-n", "shop", "configmap/prices", "-p", '{"data": {"currency": "$"}}')
     write_json(folder / "changes.json", changes(checkout.podwire, *named), levels=1)
     write_json(folder / "objects.json", objects(kubectl, is_real=network == "real"), levels=1)
@@ -183,6 +190,16 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
         etcd = EtcdReader(address)
         write_json(folder / "etcd.json", cluster_state(etcd, etcd.revisions()[1]))
     shutil.rmtree(home)
+
+
+def _are_dns_pods_spread(kubectl: Callable[..., str]) -> bool:
+    """Return whether both DNS pods are ready, and each node without taints has one."""
+    nodes = json.loads(kubectl("get", "nodes", "-o", "json"))["items"]
+    untainted = {node["metadata"]["name"] for node in nodes if not node["spec"].get("taints")}
+    path = "jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].nodeName}"
+    selector = "kubernetes.io/service-name=kube-dns"
+    used = kubectl("get", "endpointslices", "-n", "kube-system", "-l", selector, "-o", path).split()
+    return len(used) == 2 and untainted <= {*used}
 
 
 def _start_real_control_plane(checkout: Checkout, *up: str) -> None:
