@@ -100,10 +100,7 @@ def project(tmp_path: Path) -> Iterator[Path]:
 def test_an_installation_claims_one_name(dist: Path) -> None:
     (wheel,) = dist.glob("*.whl")
     names = {name.partition("/")[0] for name in zipfile.ZipFile(wheel).namelist()}
-    assert {name for name in names if not name.endswith(".dist-info")} == {
-        "podwire",
-        "podwire_old_names.pth",
-    }
+    assert {name for name in names if not name.endswith(".dist-info")} == {"podwire"}
 
 
 @pytest.mark.parametrize(
