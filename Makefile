@@ -10,7 +10,7 @@ INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>
 install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 	$${index:+--default-index "$$index"} $(1) || $(PIP) $(1)
 COMPILE_IMPORTS = $(BIN)/python -c \
-  'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.preload'
+  'import podwire.cluster.components.controlplane, podwire.cluster.components.preload'
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -90,7 +90,7 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 # The gate.  Tiers are paths, so a worker imports only the tests of its tier.
 GATE_UNIT = tests/unit tests/property
 # Half of their elapsed time.  That is less than half of the CPU time, because these also wait.
-GATE_UNIT_FIRST = tests/unit/agents tests/unit/kube tests/unit/userland tests/unit/net
+GATE_UNIT_FIRST = tests/unit/agents tests/unit/emulator/kube tests/unit/emulator/userland tests/unit/emulator/net
 # The simulations repeat these, because CI runs them with another version of Python.
 BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
@@ -198,7 +198,7 @@ readme-examples: setup
 	  -k "guide_on_tests or a_guide_passes"
 
 # Virtual time and the README's examples on macOS.  On Linux, tests/support/macos imitates it.
-MACOS_PATHS = tests/sim tests/unit/base/test_linux.py tests/unit/net/stack tests/unit/userland \
+MACOS_PATHS = tests/sim tests/unit/emulator/base/test_linux.py tests/unit/emulator/net/stack tests/unit/emulator/userland \
   $(addprefix tests/e2e/testing/test_,determinism.py fault_search.py macos_real_time.py served_*.py virtual_plugin.py)
 test-macos: setup ## Test on macOS, or under an imitation of it
 	PYTHONPATH="$(abspath tests/support/macos/startup)" $(PYTEST) -p tests.support.macos.linux_only \
@@ -401,7 +401,7 @@ test-chart: setup ## Test the Helm chart on a real Kubernetes (needs root)
 	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
 # The packet tests, in a copy of the tree whose packet path is compiled.  It needs a C compiler.
-COMPILED_PATHS = $(addprefix tests/unit/net/,stack netfilter sysctl wire test_byte_queue.py) \
+COMPILED_PATHS = $(addprefix tests/unit/emulator/net/,stack netfilter sysctl wire test_byte_queue.py) \
   tests/property/net tests/sim/net/test_batches.py tests/sim/net/test_relay.py \
   tests/unit/cluster/client/test_packet_path.py
 test-compiled: setup ## Run the packet tests with the compiled packet path

@@ -1,8 +1,8 @@
 """Podwire: Kubernetes networking, emulated with real processes and real packets.
 
 The public API is this module, ``podwire.networks`` and ``podwire.images``.  All other modules are
-internal: ``podwire.emulator``, ``podwire.agents`` and ``podwire.etcd`` are the directories of those
-names at the top of the repository.
+internal, and ARCHITECTURE.md describes their layers.  ``podwire.emulator``, ``podwire.agents`` and
+``podwire.etcd`` are the directories of those names at the top of the repository.
 
 PYTEST_DONT_REWRITE: without this marker, pytest warns if the package was imported before pytest
 started.
@@ -17,10 +17,19 @@ from podwire.exports import lazy
 
 TYPE_CHECKING = False  # instead of importing typing; see command.py
 if TYPE_CHECKING:
+    from podwire.apps.reach.core.report import (
+        Connection,
+        FlowResult,
+        PolicyChange,
+        ReachFinding,
+        Verdict,
+    )
+    from podwire.apps.reach.result import Reachability
+    from podwire.apps.reach.run import ReachInput, reach
+    from podwire.diagnosis.core.model.change import Change
+    from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+    from podwire.diagnosis.core.probes.matrix import Matrix
     from podwire.emulator.base.errors import PodwireError, UsageError
-    from podwire.emulator.diagnosis.core.model.change import Change
-    from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
-    from podwire.emulator.diagnosis.core.probes.matrix import Matrix
     from podwire.emulator.host.control.routing_state import NodeEvent, Route, Session, Subnet
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
@@ -61,38 +70,29 @@ if TYPE_CHECKING:
         Topology,
     )
     from podwire.emulator.net.wire.messages import ProtocolMessage
-    from podwire.emulator.reach.core.report import (
-        Connection,
-        FlowResult,
-        PolicyChange,
-        ReachFinding,
-        Verdict,
-    )
-    from podwire.emulator.reach.result import Reachability
-    from podwire.emulator.reach.run import ReachInput, reach
-    from podwire.emulator.testing.cluster import Cluster
-    from podwire.emulator.testing.history.operations import Operation
-    from podwire.emulator.testing.history.recorder import History
-    from podwire.emulator.testing.injected_fault import InjectedFault
-    from podwire.emulator.testing.instances.instance import current_pod
-    from podwire.emulator.testing.labels import sometimes
-    from podwire.emulator.testing.node import Node
-    from podwire.emulator.testing.objects import Manifest
-    from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
-    from podwire.emulator.testing.run import run
-    from podwire.emulator.testing.schedule import Timetable
-    from podwire.emulator.testing.search.record import Chaos
-    from podwire.emulator.testing.serving.host_replicas import Replica
-    from podwire.emulator.testing.serving.programs import (
+    from podwire.testing.cluster import Cluster
+    from podwire.testing.history.operations import Operation
+    from podwire.testing.history.recorder import History
+    from podwire.testing.injected_fault import InjectedFault
+    from podwire.testing.instances.instance import current_pod
+    from podwire.testing.labels import sometimes
+    from podwire.testing.node import Node
+    from podwire.testing.objects import Manifest
+    from podwire.testing.observed import CapturedPacket, Completed, Hop, Trace
+    from podwire.testing.run import run
+    from podwire.testing.schedule import Timetable
+    from podwire.testing.search.record import Chaos
+    from podwire.testing.serving.host_replicas import Replica
+    from podwire.testing.serving.programs import (
         AsgiApp,
         Message,
         Program,
         StreamHandler,
         WsgiApp,
     )
-    from podwire.emulator.testing.serving.sync_process import SyncProcess
-    from podwire.emulator.testing.sync import Response, SyncCluster
-    from podwire.emulator.testing.sync_node import SyncNode
+    from podwire.testing.serving.sync_process import SyncProcess
+    from podwire.testing.sync import Response, SyncCluster
+    from podwire.testing.sync_node import SyncNode
 
 __all__ = [
     "ActiveFault",
@@ -178,9 +178,9 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
-    "emulator.diagnosis.core.model.change": "Change",
-    "emulator.diagnosis.core.model.finding": "Depth Finding FindingKind Subject",
-    "emulator.diagnosis.core.probes.matrix": "Matrix",
+    "diagnosis.core.model.change": "Change",
+    "diagnosis.core.model.finding": "Depth Finding FindingKind Subject",
+    "diagnosis.core.probes.matrix": "Matrix",
     "emulator.host.control.routing_state": "NodeEvent Route Session Subnet",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
@@ -197,26 +197,26 @@ _SOURCES = {
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
     "emulator.net.wire.messages": "ProtocolMessage",
-    "emulator.reach.core.report": "Connection FlowResult PolicyChange ReachFinding Verdict",
-    "emulator.reach.result": "Reachability",
-    "emulator.reach.run": "ReachInput reach",
-    "emulator.testing.cluster": "Cluster",
-    "emulator.testing.history.operations": "Operation",
-    "emulator.testing.history.recorder": "History",
-    "emulator.testing.serving.host_replicas": "Replica",
-    "emulator.testing.injected_fault": "InjectedFault",
-    "emulator.testing.labels": "sometimes",
-    "emulator.testing.node": "Node",
-    "emulator.testing.objects": "Manifest",
-    "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
-    "emulator.testing.run": "run",
-    "emulator.testing.schedule": "Timetable",
-    "emulator.testing.instances.instance": "current_pod",
-    "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
-    "emulator.testing.serving.sync_process": "SyncProcess",
-    "emulator.testing.search.record": "Chaos",
-    "emulator.testing.sync": "Response SyncCluster",
-    "emulator.testing.sync_node": "SyncNode",
+    "apps.reach.core.report": "Connection FlowResult PolicyChange ReachFinding Verdict",
+    "apps.reach.result": "Reachability",
+    "apps.reach.run": "ReachInput reach",
+    "testing.cluster": "Cluster",
+    "testing.history.operations": "Operation",
+    "testing.history.recorder": "History",
+    "testing.serving.host_replicas": "Replica",
+    "testing.injected_fault": "InjectedFault",
+    "testing.labels": "sometimes",
+    "testing.node": "Node",
+    "testing.objects": "Manifest",
+    "testing.observed": "CapturedPacket Completed Hop Trace",
+    "testing.run": "run",
+    "testing.schedule": "Timetable",
+    "testing.instances.instance": "current_pod",
+    "testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
+    "testing.serving.sync_process": "SyncProcess",
+    "testing.search.record": "Chaos",
+    "testing.sync": "Response SyncCluster",
+    "testing.sync_node": "SyncNode",
 }
 
 # Type checkers see only the imports above, so they report misspelled names.

@@ -34,7 +34,7 @@ def main(argv: list[str] | None = None) -> int:
         from podwire.emulator.base.files.cache_files import keep_bytecode
 
         keep_bytecode()
-    from podwire.emulator.cli.main import main as run
+    from podwire.cli.main import main as run
     from podwire.emulator.host.own_node import hide_wrappers
 
     hide_wrappers()

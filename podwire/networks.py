@@ -35,10 +35,9 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.rules import PodRules
     from podwire.agents.routed.protocol import RoutingProtocol, Timer
     from podwire.agents.routed.real_daemon import DaemonNode, RoutingDaemon
+    from podwire.cluster.virtual.simulated import SimulatedNode, start_nodes
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.base.errors import UsageError
-    from podwire.emulator.cluster.spec.fields import Fields
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import (
         WantedChain,
@@ -56,6 +55,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.wire.messages import MessageParser, ProtocolMessage
+    from podwire.emulator.spec.fields import Fields
     from podwire.emulator.userland.shell.context import Command, ShellContext
 
 __all__ = [
@@ -131,8 +131,8 @@ _SOURCES = {
     "emulator.host.control.reasons": "Question Reason",
     "emulator.host.control.wants": "WantedChain WantedDevice WantedRoute WantedVtep Wants",
     "emulator.host.role": "RoleEnv",
-    "emulator.cluster.spec.fields": "Fields",
-    "emulator.cluster.virtual.simulated": "SimulatedNode start_nodes",
+    "emulator.spec.fields": "Fields",
+    "cluster.virtual.simulated": "SimulatedNode start_nodes",
     "emulator.net.addr": "Prefix format_ip parse_ip",
     "emulator.net.aio.stack": "StackNetwork",
     "emulator.net.sim.fabric": "LinkQuality",

@@ -59,7 +59,7 @@ def run(argv: list[str]) -> int:
     if node is None:
         print(_without_node(argv), file=sys.stderr)
         return EXIT_NOT_FOUND
-    from podwire.emulator.cli.as_program import run_as_program
+    from podwire.cli.as_program import run_as_program
 
     code = run_as_program(node.cluster, node.name, argv)
     signal.signal(signal.SIGINT, before)

@@ -115,26 +115,26 @@ def _add_long_search_options(parser: pytest.Parser, group: Any) -> None:
 def apply_options(config: pytest.Config) -> None:
     """Validate the options, and apply those that concern the whole run."""
     if config.getoption("--podwire-attach") is not None:
-        from podwire.emulator.testing.plugin import attach_option
+        from podwire.testing.plugin import attach_option
 
         attach_option.apply_option(config)
     for option in ("--podwire-explore", "--podwire-concurrency"):
         if (count := config.getoption(option)) is not None and count < 1:
             raise pytest.UsageError(f"{option}: expected a positive integer, got {count}")
     if config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replay import replay_of
+        from podwire.testing.plugin.replay import replay_of
 
         replay_of(config)  # validates the file
     values = [config.getoption(f"--podwire-{name}") for name in _LONG_SEARCH_OPTIONS]
     if any(value not in (None, False) for value in values):
-        from podwire.emulator.testing.plugin.long_searches import configure
+        from podwire.testing.plugin.long_searches import configure
 
         configure(config)
     if config.getoption("--podwire-kubernetes"):
-        from podwire.emulator.testing.plugin.kubernetes_option import apply_option
+        from podwire.testing.plugin.kubernetes_option import apply_option
 
         apply_option(config)
     if config.getoption("--podwire-as-kind"):
-        from podwire.emulator.testing.plugin.kind_option import replace_kind
+        from podwire.testing.plugin.kind_option import replace_kind
 
         replace_kind(config)

@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping, Sequence
 
     from podwire import Cluster
-    from podwire.emulator.testing.cluster_pool import ClusterPool
-    from podwire.emulator.testing.plugin.cluster_watch import ClusterWatch
-    from podwire.emulator.testing.plugin.marker import Settings
-    from podwire.emulator.testing.plugin.real_run import RealRun
-    from podwire.emulator.testing.plugin.real_search import RealTest
-    from podwire.emulator.testing.plugin.virtual import VirtualTest
-    from podwire.emulator.testing.shared_cleanup import Snapshot
+    from podwire.testing.cluster_pool import ClusterPool
+    from podwire.testing.plugin.cluster_watch import ClusterWatch
+    from podwire.testing.plugin.marker import Settings
+    from podwire.testing.plugin.real_run import RealRun
+    from podwire.testing.plugin.real_search import RealTest
+    from podwire.testing.plugin.virtual import VirtualTest
+    from podwire.testing.shared_cleanup import Snapshot
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
@@ -89,7 +89,7 @@ def cluster_watch() -> ClusterWatch | None:
         return None
     state = _state(_RUNS[-1])
     if state.watch is None:
-        from podwire.emulator.testing.plugin.cluster_watch import ClusterWatch
+        from podwire.testing.plugin.cluster_watch import ClusterWatch
 
         state.watch = ClusterWatch(_RUNS[-1], state)
     return state.watch
@@ -124,7 +124,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     markers = (marker for item in items for marker in item.iter_markers("podwire"))
     _state(config).has_searches = any("explore" in marker.kwargs for marker in markers)
     if config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replay import select
+        from podwire.testing.plugin.replay import select
 
         select(config, items)
 
@@ -133,7 +133,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_logreport(report: Any) -> None:
     """In xdist's controller, save the replay file of a worker, which may have another disk."""
     if hasattr(report, "podwire_replay_file") and hasattr(report, "node"):
-        from podwire.emulator.testing.plugin.replay import receive
+        from podwire.testing.plugin.replay import receive
 
         receive(report.node.config, report)
 
@@ -180,13 +180,13 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def _reinstate_hooks() -> None:
     """Keep served code in its pods if a plugin has reset attributes, as pytest-socket does."""
-    if replacements := sys.modules.get("podwire.emulator.testing.patches.replacements"):
+    if replacements := sys.modules.get("podwire.testing.patches.replacements"):
         replacements.reinstate()
 
 
 def _settings_of(item: pytest.Item) -> Settings:
     """Return the merged markers of a test; raise pytest.UsageError."""
-    from podwire.emulator.testing.plugin.marker import settings_of
+    from podwire.testing.plugin.marker import settings_of
 
     return settings_of(item)
 
@@ -199,23 +199,23 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if _run_of(item) is not None:
         item.setup()  # pytest skips this, because it has happened before the fork
         return
-    from podwire.emulator.testing.plugin.marker import check_shared
+    from podwire.testing.plugin.marker import check_shared
 
     settings = _settings_of(item)
     check_shared(item, settings)
     if _attaches(item.config):
-        from podwire.emulator.testing.plugin.attach_option import note_own_cluster
+        from podwire.testing.plugin.attach_option import note_own_cluster
 
         note_own_cluster(item, settings)
     if settings.is_virtual:
-        from podwire.emulator.testing.plugin.virtual import VirtualTest
+        from podwire.testing.plugin.virtual import VirtualTest
 
         _state(item).virtual = VirtualTest.of(item, settings)
     elif settings.is_repeated and isinstance(item, pytest.Function):
         from podwire.emulator.base.real_time import require_linux
 
         require_linux("a fault search in real time")  # the next module imports only there
-        from podwire.emulator.testing.plugin.real_search import RealTest, runs_once
+        from podwire.testing.plugin.real_search import RealTest, runs_once
 
         if not runs_once(item.config):
             real = _state(item).real = RealTest(item, settings, lambda: _detached(item.config))
@@ -231,7 +231,7 @@ def _run_of(item: pytest.Item) -> RealRun | None:
 @contextlib.contextmanager
 def _detached(config: pytest.Config) -> Generator[None]:
     """In a fork, leave the loops and clusters of pytest alone, and wait for its own to stop."""
-    from podwire.emulator.testing.plugin.real_run import forget_shared_loops
+    from podwire.testing.plugin.real_run import forget_shared_loops
 
     forget_shared_loops(_state(config).wider_fixtures)
     _state(config).pool = _state(config).watch = None
@@ -250,7 +250,7 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
         if virtual is not None:
             stack.enter_context(virtual.fixtures.intercept(fixturedef, request))
         if _state(request.config).has_searches:
-            from podwire.emulator.testing.plugin.fixture_labels import recording
+            from podwire.testing.plugin.fixture_labels import recording
 
             stack.enter_context(recording(fixturedef))
         stack.enter_context(_setting_up(fixturedef, request))
@@ -296,15 +296,15 @@ def pytest_runtest_call(item: pytest.Item) -> None:
         return
     mismatches = _state(item.config).mismatches
     if mismatches and "podwire_session" in getattr(item, "fixturenames", ()):
-        from podwire.emulator.testing.plugin.attach_option import note_reasons
+        from podwire.testing.plugin.attach_option import note_reasons
 
         note_reasons(item, mismatches)
     if item.config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replay import check_used
+        from podwire.testing.plugin.replay import check_used
 
         check_used(item, _cluster_of(item))
     if item.get_closest_marker("podwire") is not None and not _state(item).has_own_cluster:
-        from podwire.emulator.testing.plugin.marker import check_unused
+        from podwire.testing.plugin.marker import check_unused
 
         check_unused(item)
 
@@ -316,7 +316,7 @@ def _cluster_of(item: pytest.Item) -> Cluster | None:
 
 def _assign(request: pytest.FixtureRequest, cluster: Cluster) -> None:
     """Make a cluster in real time the test's, with the test's seed for ``chaos()``."""
-    from podwire.emulator.testing.plugin.replay import plan_for
+    from podwire.testing.plugin.replay import plan_for
 
     _state(request.node).cluster = cluster
     run, clients = _run_of(request.node), cluster._chaos.client_pods
@@ -363,7 +363,7 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
     state.has_own_cluster = True
     if settings.is_virtual:
         from podwire import Cluster
-        from podwire.emulator.testing.plugin.virtual import not_async
+        from podwire.testing.plugin.virtual import not_async
 
         if state.virtual is None:
             raise not_async()
@@ -389,7 +389,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None]:
     elif _needs_event_loop(pyfuncitem):
         import asyncio
 
-        from podwire.emulator.testing.plugin.debugging import traced
+        from podwire.testing.plugin.debugging import traced
 
         function, config = _untraced(pyfuncitem), pyfuncitem.config
         pyfuncitem.obj = lambda **fixtures: asyncio.run(traced(config, function(**fixtures)))
@@ -436,7 +436,7 @@ def _seeded(item: pytest.Item) -> contextlib.AbstractContextManager[None]:
     has_seed = item.get_closest_marker("podwire") and "seed" in _settings_of(item).options
     if not has_seed or _run_of(item) is not None:  # each run of a search has its own seed
         return contextlib.nullcontext()
-    from podwire.emulator.testing.simulation.entropy import seeded_random
+    from podwire.testing.simulation.entropy import seeded_random
 
     return seeded_random(_settings_of(item).seed)
 
@@ -459,8 +459,8 @@ def _podwire_for_all(
     import asyncio
 
     from podwire import Cluster
-    from podwire.emulator.testing.plugin.marker import check_names
-    from podwire.emulator.testing.shared_cleanup import Snapshot
+    from podwire.testing.plugin.marker import check_names
+    from podwire.testing.shared_cleanup import Snapshot
 
     check_names("podwire_settings", podwire_settings)
     with contextlib.ExitStack() as stack:
@@ -499,7 +499,7 @@ def podwire_session(
     with contextlib.ExitStack() as stack:
         cluster = None
         if _attaches(pytestconfig):
-            from podwire.emulator.testing.plugin.attach_option import attachment
+            from podwire.testing.plugin.attach_option import attachment
 
             attaching = attachment(pytestconfig, podwire_settings)
             cluster, state.mismatches = stack.enter_context(attaching)
@@ -527,7 +527,7 @@ def podwire_shared(
     back its labels, taints, schedulability and users' annotations.  Files, Events and the status of
     objects are not restored, and a program sees a restored ConfigMap only when it reloads it.
     """
-    from podwire.emulator.testing.shared_cleanup.programs import recovering
+    from podwire.testing.shared_cleanup.programs import recovering
 
     wider = _state(request.config).session
     with contextlib.nullcontext() if wider is None else recovering(wider):
@@ -568,7 +568,7 @@ def _attached(
     if unless or not _attaches(request.config):
         yield None
         return
-    from podwire.emulator.testing.plugin.attach_option import attached
+    from podwire.testing.plugin.attach_option import attached
 
     with attached(request.node, wanted, _state(request.node).cluster) as cluster:
         if cluster is None:
@@ -581,7 +581,7 @@ def _attached(
 
 def _pool(config: pytest.Config) -> ClusterPool:
     """Where the clusters of ``podwire_cluster`` come from."""
-    from podwire.emulator.testing import cluster_pool
+    from podwire.testing import cluster_pool
 
     state = _state(config)
     if state.pool is None:
@@ -615,14 +615,14 @@ def _running(request: pytest.FixtureRequest, settings: dict[str, Any]) -> Genera
 def _recorded(
     request: pytest.FixtureRequest, cluster: Cluster, *, shared: bool = False
 ) -> Generator[None]:
-    from podwire.emulator.testing.report import mark_start
+    from podwire.testing.report import mark_start
 
     mark_start(cluster, shared=shared)
     folder = request.config.getoption("--podwire-capture")
     if not folder or _run_of(request.node) is not None:  # runs would share the files
         yield
         return
-    from podwire.emulator.testing.node_captures import record
+    from podwire.testing.node_captures import record
 
     with record(cluster, folder, request.node.nodeid) as files:
         _state(request.node).packets = files
@@ -655,7 +655,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
     is_fork = _run_of(item) is not None  # only the pytest process writes a replay file
     has_failed = report.failed and report.when == "call" and not _has_passed_unexpectedly(report)
     if has_failed and (state.cluster or test) and not is_fork:
-        from podwire.emulator.testing.plugin.replay import add_section
+        from podwire.testing.plugin.replay import add_section
 
         if state.real is not None:
             state.real.show_failed_run(report)
@@ -686,7 +686,7 @@ def _fixture_advice(item: pytest.Item, call: Any) -> list[tuple[str, str]]:
     message = str(call.excinfo.value)
     if not _uses_cluster(item) and not any(name in message for name in _FIXTURES):
         return []
-    from podwire.emulator.testing.plugin.fixture_advice import TITLE, advice_for
+    from podwire.testing.plugin.fixture_advice import TITLE, advice_for
 
     advice = advice_for(message)
     return [] if advice is None else [(f"podwire: {TITLE}", advice)]
@@ -696,7 +696,7 @@ def _observe_teardown(request: Any) -> None:
     """Describe the cluster when the teardown of a fixture fails: pytest reports that too late."""
     item = request.node
     if _uses_cluster(item):
-        from podwire.emulator.testing.patches.installer import assign
+        from podwire.testing.patches.installer import assign
 
         add = request.addfinalizer
         assign(
@@ -720,7 +720,7 @@ def _describe(item: pytest.Item, *, has_ended: bool = False) -> None:
     state, watch = _state(item), _state(item.config).watch
     if watch is None or state.failed:
         return
-    from podwire.emulator.testing.report import CAPTURES
+    from podwire.testing.report import CAPTURES
 
     own = None if has_ended else state.cluster
     state.failed = True

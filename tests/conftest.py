@@ -13,8 +13,8 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
+from podwire.cluster.client import packet_path
 from podwire.emulator.base import warning_filters
-from podwire.emulator.cluster.client import packet_path
 from tests.support.defect_warnings import DefectWarnings
 from tests.support.paths import PEERS
 

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
-    from podwire.emulator.cluster.spec.fabric.layout import Rack
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.spec.fields import Fields
+    from podwire.emulator.spec.rack import Rack
 
 _MILLISECONDS: Final = re.compile(r"([0-9]{1,5})ms")
 # With shorter intervals, late timers on a busy host would make live peers look dead.

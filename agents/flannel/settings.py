@@ -15,7 +15,7 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.spec.fields import Fields
 
     Reservations = tuple[tuple[int, Prefix], ...]
 

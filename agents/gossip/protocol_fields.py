@@ -12,7 +12,7 @@ from podwire.emulator.base.go.durations import format_duration
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.spec.fields import Fields
 
 # With shorter timers, a node would use a whole CPU.  The profile `fast` goes down to 50 ms.
 MIN_TIMER_S: Final = 0.01

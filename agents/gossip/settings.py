@@ -14,8 +14,8 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.spec.fields import Fields
 
 
 # The unit of the daemon.

@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.agents.pod_network.node import Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.cluster.spec.fabric.layout import Rack
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.graphs.graph import Graph
     from podwire.emulator.net.wire.messages import MessageParser
+    from podwire.emulator.spec.fields import Fields
+    from podwire.emulator.spec.rack import Rack
     from podwire.etcd.client import EtcdClient
 
 

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.pod_network import Machine, NodeNetwork
     from podwire.agents.routed.source import Source
-    from podwire.emulator.cluster.spec.fabric.layout import Rack
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.spec.fields import Fields
+    from podwire.emulator.spec.rack import Rack
 
 
 @dataclass(frozen=True)

@@ -11,9 +11,9 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.graphs.graph import Graph
+    from podwire.emulator.spec.fields import Fields
 
 # The units of the router and of the policy controller.
 WEAVE: Final = "weave"

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 import podwire
 from docs.tools import markdown_text as md
 from podwire import images, networks, pytest_plugin
+from podwire.apps.reach import run as reach_run
+from podwire.apps.reach.core import report as reach_report
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import objects as api_objects
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net import addr, events, faults, topology
-from podwire.emulator.reach import run as reach_run
-from podwire.emulator.reach.core import report as reach_report
-from podwire.emulator.testing import objects, observed, schedule, sync
-from podwire.emulator.testing.serving import programs
+from podwire.testing import objects, observed, schedule, sync
+from podwire.testing.serving import programs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

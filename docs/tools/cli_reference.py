@@ -14,7 +14,7 @@ from unittest import mock
 
 from docs.tools import markdown_text as md
 from podwire.agents.calico.ctl.main import make_parser as calicoctl_parser
-from podwire.emulator.cli.main import complete_parser
+from podwire.cli.main import complete_parser
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from docs.tools import markdown_text as md
 from podwire.agents import networks
-from podwire.emulator.cluster.spec.field_descriptions import DESCRIPTIONS
+from podwire.cluster.spec.field_descriptions import DESCRIPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,7 +17,7 @@ from docs.tools import (
     timer_reference,
 )
 from podwire.agents import networks
-from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
+from podwire.cluster.spec.schema import cluster_schema, schema_text
 
 DOCUMENTATION = ("description", "default")
 
@@ -39,7 +39,7 @@ def generated() -> dict[str, str]:
         "docs/served-code.md": stack_reference.generate(_read("docs/served-code.md")),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
         "chart/files/cluster.schema.json": _chart_schema(),
-        "emulator/testing/sync_methods.pyi": sync_stub.generate(),
+        "podwire/testing/sync_methods.pyi": sync_stub.generate(),
     }
 
 

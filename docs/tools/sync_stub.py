@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import podwire
 from docs.tools.api_reference import format_signature
-from podwire.emulator.testing.sync import DERIVED, derive_method
+from podwire.testing.sync import DERIVED, derive_method
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

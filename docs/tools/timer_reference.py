@@ -18,8 +18,8 @@ from podwire.agents.gossip.core.links import policy
 from podwire.agents.gossip.core.settings import PROFILES, SUSPICION_RANGE, SYNC_THRESHOLD
 from podwire.agents.weave.core.mesh import connection
 from podwire.agents.weave.node import heartbeats
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.timings import DEFAULT_TIMINGS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

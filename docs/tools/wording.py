@@ -77,17 +77,17 @@ FROZEN_TESTS: Final = "tests/released/interface-"
 OWN_TEST: Final = "tests/unit/docs/test_wording.py"
 OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
-WEB_PAGES: Final = (DASHBOARD, "emulator/map/app/", "emulator/learn/site/app/")
+WEB_PAGES: Final = (DASHBOARD, "podwire/map/app/", "podwire/apps/learn/site/app/")
 # Modules whose public docstrings users read in the reference or with help().
 PUBLIC_API: Final = (
     "podwire/__init__.py",
     "podwire/pytest_*.py",
     "agents/pod_network/*.py",
     "emulator/base/errors.py",
-    "emulator/testing/cluster*.py",
-    "emulator/testing/observed.py",
-    "emulator/testing/run.py",
-    "emulator/testing/sync.py",
+    "podwire/testing/cluster*.py",
+    "podwire/testing/observed.py",
+    "podwire/testing/run.py",
+    "podwire/testing/sync.py",
 )
 _CHECKED_WHOLE: Final = (".md", ".yaml", ".yml", ".toml", ".sh", ".svg")
 

@@ -13,6 +13,8 @@ from podwire.emulator.base.warning_filters import child_filter_options
 # The entry of ``sys.path`` that contains the package.  An import of ``podwire`` would make this
 # layer depend on the whole public API.
 IMPORT_ROOT: Final = str(Path(str(sys.modules["podwire"].__file__)).parent.parent)
+# The directory of ``podwire.emulator``: inside the package or, in a source archive, beside it.
+EMULATOR: Final = Path(__file__).parents[1]
 
 
 def python_command(*arguments: str, runs_user_code: bool = False) -> list[str]:

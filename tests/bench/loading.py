@@ -23,7 +23,7 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.learn.site import npm
+from podwire.apps.learn.site import npm
 from tests.bench.learn.bench_page import measure
 from tests.bench.quick import NODES, concurrently, start_alone
 from tests.bench.rows import machine

@@ -28,7 +28,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from podwire.emulator.cluster.client import packet_path
+from podwire.cluster.client import packet_path
 from tests.bench import ratios
 from tests.bench.cluster.bench_cluster import MANIFEST, curl, pss_kib, status_of
 from tests.bench.launcher import process_cpu_s

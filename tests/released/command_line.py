@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.cli.abbreviations import released_option
+from podwire.cli.abbreviations import released_option
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator

@@ -8,13 +8,13 @@ from inspect import get_annotations
 from pathlib import Path
 from typing import Any
 
+from podwire.cluster.multihost.core import messages, reports
+from podwire.cluster.multihost.interconnect.core import envelope, services
+from podwire.cluster.multihost.link import frames
+from podwire.cluster.multihost.link.protocol import PROTOCOL
+from podwire.cluster.multihost.member.welcome import FILES
+from podwire.cluster.spec import request, roster
 from podwire.emulator.base import control_methods as methods
-from podwire.emulator.cluster.multihost.core import messages, reports
-from podwire.emulator.cluster.multihost.interconnect.core import envelope, services
-from podwire.emulator.cluster.multihost.link import frames
-from podwire.emulator.cluster.multihost.link.protocol import PROTOCOL
-from podwire.emulator.cluster.multihost.member.welcome import FILES
-from podwire.emulator.cluster.spec import request, roster
 from podwire.emulator.host.control import node_messages, sharing
 from tests.released.write import write_json
 

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from podwire.emulator.browser.boot import behave_as_in_browser
+from podwire.apps.browser.boot import behave_as_in_browser
 
 if TYPE_CHECKING:
     from tests.support.browser_session import Page
@@ -20,7 +20,7 @@ REPAIR = '{"spec":{"selector":{"app":"web"},"ports":[{"port":80,"targetPort":80}
 
 
 def solve_lesson(page: Page) -> None:
-    from podwire.emulator.learn import catalog
+    from podwire.apps.learn import catalog
 
     page.start(name="services", lesson=catalog.read_source("services"))
     page.run("kubectl get pods,endpointslices -o wide")

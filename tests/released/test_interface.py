@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
+from podwire.cli.main import parse
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.main import parse
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.released.checkout import THIS, Checkout
 from tests.released.listings import listed
 from tests.released.write import serving

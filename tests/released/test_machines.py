@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.cluster.multihost.link.protocol import version
-from podwire.emulator.cluster.state.roster_file import read_roster
+from podwire.cluster.multihost.link.protocol import version
+from podwire.cluster.state.roster_file import read_roster
 from tests.released.checkout import THIS, Checkout, export, unpack
 from tests.released.json_fields import json_fields
 from tests.released.kube_objects import lacks, objects

@@ -8,7 +8,7 @@ from tests.released.protocol import RECORD, describe
 
 ADVICE = (
     "The messages between machines have changed. If the last release would reject or misread "
-    "them, raise PROTOCOL in emulator/cluster/multihost/link/protocol.py. In either case, record "
+    "them, raise PROTOCOL in podwire/cluster/multihost/link/protocol.py. In either case, record "
     "them with 'python -m tests.released.protocol'."
 )
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.learn import lesson, verification
-from podwire.emulator.testing.search.replay_file import read_replay
+from podwire.apps.learn import lesson, verification
+from podwire.testing.search.replay_file import read_replay
 from tests.released.checkout import THIS, Checkout
 from tests.released.write import fail_scenario
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.instances.instance import Instance, State
-from podwire.emulator.testing.serving import files
+from podwire.testing.instances.instance import Instance, State
+from podwire.testing.serving import files
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -10,8 +10,8 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.browser.session import Session
-from podwire.emulator.cli.virtual_shell.terminal import ESCAPE_SEQUENCE
+from podwire.apps.browser.session import Session
+from podwire.cli.virtual_shell.terminal import ESCAPE_SEQUENCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable

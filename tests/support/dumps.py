@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.reach.blueprint.plan import Blueprint, plan
-from podwire.emulator.reach.inputs.reader import read
+from podwire.apps.reach.blueprint.plan import Blueprint, plan
+from podwire.apps.reach.inputs.reader import read
 from tests.support import builders
 
 Object = dict[str, Any]

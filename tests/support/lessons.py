@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from podwire.apps.learn import verification
+from podwire.apps.learn.lesson import parse
 from podwire.emulator.base.files.yaml_limits import FAST_PARSER
-from podwire.emulator.learn import verification
-from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from podwire.emulator.learn.exercise import Exercise
+    from podwire.apps.learn.exercise import Exercise
 
 PAGE = Path(__file__).parents[2] / "docs" / "lessons.md"
 MANUAL = PAGE.with_name("writing-lessons.md").read_text()

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 from aiohttp import web
 
-from podwire.emulator.base import features
+from podwire import features
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -22,14 +22,14 @@ ENTRIES = {f"podwire.{module}" for modules in features.FEATURES.values() for mod
 # What a plain cluster must not load, in addition to those.
 UNNEEDED = {
     *(f"podwire.agents.{name}" for name in ("bird", "calico", "gossip", "weave")),
-    *(f"podwire.emulator.{name}" for name in ("browser", "cli", "diagnosis", "map", "reach")),
+    *(f"podwire.{name}" for name in ("apps", "cli", "diagnosis", "map")),
     "podwire.agents.metallb.daemon",
     "podwire.agents.networkpolicy.core.policies",
-    "podwire.emulator.cluster.multihost",
+    "podwire.cluster.multihost",
     "podwire.emulator.host.oci.client",
     "podwire.emulator.kube.apimachinery.cel.program",
     "podwire.emulator.kube.gateway.attachment",
-    "podwire.emulator.testing.search.workers",
+    "podwire.testing.search.workers",
     "podwire.emulator.userland.gateway",
     "podwire.emulator.userland.shell.commands.kubectl.verbs",
     "yaml",

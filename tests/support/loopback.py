@@ -11,8 +11,8 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from podwire.emulator.cluster.spec.plan import FIRST_RANGE, LAST_RANGE
-from podwire.emulator.cluster.state.loopback_ranges import try_claim
+from podwire.cluster.spec.plan import FIRST_RANGE, LAST_RANGE
+from podwire.cluster.state.loopback_ranges import try_claim
 
 
 def _claim_until_exit() -> int:

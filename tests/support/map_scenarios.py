@@ -7,21 +7,21 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import podwire
-from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.diagnosis.core.causes import diagnose
+from podwire.cluster.client.status import machines_of
+from podwire.diagnosis.core.causes import diagnose
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.probe.legs import path_of
-from podwire.emulator.map.core.probe.overlay import overlay_of
-from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
-from podwire.emulator.map.core.traffic import Traffic
 from podwire.emulator.net.topology import Address
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.probe.legs import path_of
+from podwire.map.core.probe.overlay import overlay_of
+from podwire.map.core.snapshot import LAYERS, Snapshot, View
+from podwire.map.core.traffic import Traffic
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Conversation
-    from podwire.emulator.map.core.probe.legs import ProbePath
+    from podwire.map.core.probe.legs import ProbePath
 
 NETWORKS: Final = ("flannel", "calico", "gossip", "weave")
 CLUSTERS: Final[dict[str, dict[str, Any]]] = {

@@ -6,7 +6,7 @@ from typing import Final
 
 from hypothesis import strategies as st
 
-from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
+from podwire.map.core.snapshot import FULL_SIZE, Size
 
 # What the lesson page leaves for the picture at 1280 x 720, with its panel closed and open.
 LESSON_PANES: Final = (Size(664, 524), Size(664, 368))

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 
 from podwire.emulator.base import fast_json
-from podwire.emulator.map.protocol import ProtocolStream
 from podwire.emulator.net.sim.world import EPOCH_S
+from podwire.map.protocol import ProtocolStream
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -51,7 +51,7 @@ def record(network: str, seed: int, commands: int) -> dict[str, object]:
 
 if __name__ == "__main__":
     if sys.platform != "emscripten":
-        from podwire.emulator.browser.boot import behave_as_in_browser
+        from podwire.apps.browser.boot import behave_as_in_browser
 
         # A learner is slow, but a replay is not.
         time.monotonic = itertools.count(step=100.0).__next__

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgpack
 
-from podwire.emulator.cli.in_pod import names_pod
+from podwire.cli.in_pod import names_pod
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

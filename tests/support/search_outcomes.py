@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.testing.search.failure import Failure
-from podwire.emulator.testing.search.runs import Outcome
+from podwire.testing.search.failure import Failure
+from podwire.testing.search.runs import Outcome
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.search.core.steps import Step
+    from podwire.testing.search.core.steps import Step
 
 
 def outcome_of(failure: str = "", steps: tuple[Step, ...] = ()) -> Outcome:

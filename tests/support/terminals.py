@@ -10,7 +10,7 @@ import socket
 import subprocess
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.spec.plan import LAST_RANGE, claim_address, preferred_range
+from podwire.cluster.spec.plan import LAST_RANGE, claim_address, preferred_range
 from tests.support.harness import WARM_PODWIRE
 
 if TYPE_CHECKING:

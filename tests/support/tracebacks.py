@@ -90,7 +90,7 @@ class _FailTracebacks:
 def _is_from_component(record: logging.LogRecord) -> bool:
     """Select the components' records in the root logger, which tests and served code share."""
     error = record.exc_info[1] if isinstance(record.exc_info, tuple) else None
-    instances = sys.modules.get("podwire.emulator.testing.instances.instance")
+    instances = sys.modules.get("podwire.testing.instances.instance")
     if error is None or (instances and instances.CURRENT.get() is not None):
         return False
     # asyncio also reports a virtual component that stops with an error for the user.
@@ -114,6 +114,5 @@ def _is_from_podwire(error: BaseException) -> bool:
     frames = traceback.walk_tb(error.__traceback__)
     modules = [frame.f_globals.get("__name__", "") for frame, _ in frames]
     return not any(map(_TEST_MODULE.search, modules)) and any(
-        each.startswith("podwire.") and not each.startswith("podwire.emulator.testing.")
-        for each in modules
+        each.startswith("podwire.") and not each.startswith("podwire.testing.") for each in modules
     )

@@ -283,17 +283,17 @@ if __name__ == "__main__":
 
     gc.disable()  # imports make no garbage
     import podwire
-    from podwire.emulator.cli.main import main
+    from podwire.cli.main import main
 
     # All of it: `up` and the components that it starts import nearly everything.
     for module in pkgutil.walk_packages(podwire.__path__, f"{podwire.__name__}."):
-        if not module.name.endswith(".__main__") and ".emulator.browser." not in module.name:
+        if not module.name.endswith(".__main__") and ".apps.browser." not in module.name:
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
+    from podwire.cluster.components import preload
+    from podwire.cluster.spec import cluster_file as spec
     from podwire.emulator.base.cpython import code_layout, immortal, profile_file
     from podwire.emulator.base.cpython.memory import use_large_pages
-    from podwire.emulator.cluster.components import preload
-    from podwire.emulator.cluster.spec import cluster_file as spec
     from tests.support.resident_podwire import run_commands
 
     # What each cluster would compute again.

@@ -19,7 +19,7 @@ from typing import Final
 
 import pytest
 
-from podwire.emulator.base import features
+from podwire import features
 from tests.support.warm_podwire import serve
 
 # What a test with a small cluster in virtual time imports; a package includes all of its modules.
@@ -29,9 +29,9 @@ PRELOADED: Final = (
     "podwire.agents.controllers",
     "podwire.agents.flannel",
     "podwire.agents.node.control",
-    "podwire.emulator.cluster.virtual",
+    "podwire.cluster.virtual",
     "podwire.emulator.kube.apimachinery",
-    "podwire.emulator.testing",
+    "podwire.testing",
 )
 
 

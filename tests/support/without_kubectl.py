@@ -31,7 +31,7 @@ def hide_kubectl(podwire: Podwire, directory: Path, *host_programs: str) -> None
     command.write_text(f'#!/bin/sh\nexec "{programs}/python" -m podwire "$@"\n')
     command.chmod(0o755)
     podwire.env["PATH"] = str(programs)
-    lookup = "from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl"
+    lookup = "from podwire.cluster.client.kubectl_lookup import find_kubectl"
     found = podwire.run(["python", "-c", f"{lookup}; print(find_kubectl())"]).out.strip()
     assert found == "None", f"Podwire still finds {found}"
 

@@ -16,8 +16,8 @@ import pytest
 from aiohttp import web
 
 from podwire import Cluster
-from podwire.emulator.cluster.state.authority import Authority
-from podwire.emulator.cluster.state.credentials import KUBELET_CLIENT
+from podwire.cluster.state.authority import Authority
+from podwire.cluster.state.credentials import KUBELET_CLIENT
 from tests.support.harness import Podwire
 from tests.support.upstream import OLDEST, server_directory
 from tests.upstream import extending, pod_access

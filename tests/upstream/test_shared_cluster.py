@@ -14,7 +14,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.shared_cleanup import Snapshot
+from podwire.testing.shared_cleanup import Snapshot
 from tests.support.harness import Podwire, wait_for
 from tests.upstream.scene import check_cut, new_namespace, open_shop, until_delivered
 from tests.upstream.test_features import programs_of

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 import podwire
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.cluster.client.status import fetch_status
 
 TIMEOUT_S = 180
 CHANGES = """

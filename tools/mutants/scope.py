@@ -30,9 +30,9 @@ CORES = {
         "emulator/userland/gateway/core.py",
         "agents/controllers/gateway/core",
     ],
-    "reach": ["emulator/reach/core"],
-    "diagnosis": ["emulator/diagnosis/core"],
-    "search": ["emulator/testing/search/core"],
+    "reach": ["podwire/apps/reach/core"],
+    "diagnosis": ["podwire/diagnosis/core"],
+    "search": ["podwire/testing/search/core"],
     "kubelet": ["agents/kubelet/core"],
     "controllers": ["agents/controllers/*/core", "agents/controllers/*/core.py"],
 }

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from podwire.emulator.learn.site.export import export
+from podwire.apps.learn.site.export import export
 from tests.support.browser import CHROMIUM, browser
 from tests.support.lesson_page import SCREEN, WAIT_S, enter, on_map, serving, until_prompt
 from tests.support.paths import ROOT

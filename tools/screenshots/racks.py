@@ -6,12 +6,12 @@ import asyncio
 from typing import Final
 
 import podwire
-from podwire.emulator.map.core.probe.legs import path_of
-from podwire.emulator.map.core.probe.overlay import overlay_of
-from podwire.emulator.map.core.scene import draw
-from podwire.emulator.map.core.scene.markup import svg_file
-from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
-from podwire.emulator.map.styles import stylesheet
+from podwire.map.core.probe.legs import path_of
+from podwire.map.core.probe.overlay import overlay_of
+from podwire.map.core.scene import draw
+from podwire.map.core.scene.markup import svg_file
+from podwire.map.core.snapshot import LAYERS, Snapshot, View
+from podwire.map.styles import stylesheet
 from tests.support.cluster.diagnosis import evidence_of, set_scene
 from tests.support.paths import ROOT
 

@@ -8,9 +8,9 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.map.core.element import Element
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.styles import stylesheet
+from podwire.map.core.element import Element
+from podwire.map.core.scene.markup import markup
+from podwire.map.styles import stylesheet
 from tests.support.browser import browser
 from tests.support.map_geometry import AREA, problems
 

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-SOURCE: Final = ("emulator", "agents", "etcd")
+LAYERS: Final = ("apps", "cli", "cluster", "diagnosis", "map", "testing")
+SOURCE: Final = ("emulator", "agents", "etcd", *(f"podwire/{layer}" for layer in LAYERS))
 WARNING_RULES: Final = (warning_calls.other_ways_to_warn, warning_calls.new_raisable_warnings)
 RULES: Final = (
     host_numbers.numbers_of_the_host,

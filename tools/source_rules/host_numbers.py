@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 READERS: Final = {
     "podwire.emulator.kube.client.errors",
     "podwire.emulator.kube.client.rest",
-    "podwire.emulator.testing.backends.chosen_network",
+    "podwire.testing.backends.chosen_network",
     "podwire.agents.node.control.programs.joined",
     "podwire.agents.routed.node.process",
 }

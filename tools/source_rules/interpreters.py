@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 ALLOWED: Final = (
     "emulator/base/installation.py",
     # These print commands for the user.
-    "emulator/cli/components/launch.py",
-    "emulator/cluster/client/packet_path.py",
+    "podwire/cli/components/launch.py",
+    "podwire/cluster/client/packet_path.py",
     # This copies the interpreter's file.
     "emulator/host/linux/runner_client.py",
 )

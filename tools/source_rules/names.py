@@ -17,21 +17,27 @@ ERA_TABLE: Final = "emulator/base/eras.py"
 # These read the cluster file, or the flags --era and --style.
 ERA_READERS: Final = {
     ERA_TABLE,
-    "emulator/cluster/spec/cluster_file.py",
-    "emulator/cluster/spec/options.py",
-    "emulator/cli/exec.py",
-    "emulator/cli/shell.py",
+    "podwire/cluster/spec/cluster_file.py",
+    "podwire/cluster/spec/options.py",
+    "podwire/cli/exec.py",
+    "podwire/cli/shell.py",
     "agents/node/commands.py",
 }
 ERA_IDENTIFIERS: Final = {"ERAS", "find_era", "KUBEADM_2018", "COREOS_2017"}
-SHARED_CODE: Final = ("emulator/", "agents/node/", "agents/node_base/", "agents/pod_network/node")
+SHARED_CODE: Final = (
+    "podwire/",
+    "emulator/",
+    "agents/node/",
+    "agents/node_base/",
+    "agents/pod_network/node",
+)
 # They choose a network as a user does: for the demo's clusters, in Compose's suggested commands,
 # and in the cluster files of people who come from kind and k3d.
 NETWORK_CHOOSERS: Final = {
-    "emulator/cli/lifecycle/compose_welcome.py",
-    "emulator/cli/lifecycle/demo_overview.py",
-    "emulator/cluster/spec/other_tools.py",
-    "emulator/cluster/spec/kind_config/translation.py",
+    "podwire/cli/lifecycle/compose_welcome.py",
+    "podwire/cli/lifecycle/demo_overview.py",
+    "podwire/cluster/spec/other_tools.py",
+    "podwire/cluster/spec/kind_config/translation.py",
 }
 
 

@@ -55,7 +55,7 @@ def private_parts_of_aiohttp(file: SourceFile) -> Iterator[ast.AST]:
 def private_imports_of_libraries(file: SourceFile) -> Iterator[ast.AST]:
     """Import private parts only of a dependency that is limited to its tested minor version."""
     # The table of patches has the tested versions of the libraries that users' tests bring.
-    if file.path.startswith("emulator/testing/"):
+    if file.path.startswith("podwire/testing/"):
         return
     imports = [(node, alias.name) for node in file.nodes(ast.Import) for alias in node.names]
     for node in file.nodes(ast.ImportFrom):

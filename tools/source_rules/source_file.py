@@ -23,7 +23,7 @@ class SourceFile:
     @property
     def module(self) -> str:
         """The name by which the file is imported."""
-        return "podwire." + self.path.removesuffix(".py").replace("/", ".")
+        return "podwire." + self.path.removeprefix("podwire/").removesuffix(".py").replace("/", ".")
 
     def nodes(self, *types: type[Node]) -> list[Node]:
         """Return all nodes of these types."""

@@ -6,8 +6,8 @@ import ast
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cli import overview
-from podwire.emulator.cli.virtual_shell.commands import AVAILABLE
+from podwire.cli import overview
+from podwire.cli.virtual_shell.commands import AVAILABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 # Their suggestions are used only inside ``advise``, or in clusters that the page cannot start.
 NEVER_IN_THE_PAGE: Final = {
-    "emulator/diagnosis/core/routing/machines.py": {"machines"},
-    "emulator/diagnosis/core/routing/sessions.py": {"node"},
-    "emulator/diagnosis/core/services/containers.py": {"images", "up"},
+    "podwire/diagnosis/core/routing/machines.py": {"machines"},
+    "podwire/diagnosis/core/routing/sessions.py": {"node"},
+    "podwire/diagnosis/core/services/containers.py": {"images", "up"},
     "emulator/userland/workloads/registry.py": {"up"},
     "emulator/userland/workloads/stored_images.py": {"images", "kind"},
 }
@@ -32,7 +32,7 @@ _MAY_SUGGEST: Final = re.compile(r"suggest\(|podwire (?!import)[a-z]")
 
 def formatted_commands(file: SourceFile) -> Iterator[ast.AST]:
     """Use Command, suggest or kubectl, which quote their arguments."""
-    if not file.path.startswith("emulator/diagnosis/"):
+    if not file.path.startswith("podwire/diagnosis/"):
         return
     for node in file.nodes(ast.JoinedStr):
         if _FORMATTED_COMMAND.search("".join(map(_template, node.values))):
@@ -45,7 +45,7 @@ def _template(part: ast.expr) -> str:
 
 def subcommands_that_the_page_lacks(file: SourceFile) -> Iterator[ast.AST]:
     """The browser's page lacks this subcommand; add a variant with advise(in_browser=)."""
-    runs_in_the_page = file.path.startswith(("emulator/diagnosis/", "emulator/userland/"))
+    runs_in_the_page = file.path.startswith(("podwire/diagnosis/", "emulator/userland/"))
     if runs_in_the_page and _MAY_SUGGEST.search(file.text):
         missing = MISSING_IN_THE_PAGE - NEVER_IN_THE_PAGE.get(file.path, set())
         yield from (node for node, subcommand in _suggested(file.tree) if subcommand in missing)

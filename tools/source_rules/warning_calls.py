@@ -17,8 +17,8 @@ MODULES: Final = ("warnings", "_warnings", "typing_extensions")
 # The only calls whose warnings a filter may raise: one in each file.
 RAISABLE: Final = {
     "emulator/base/truth_tests.py": "Raisable.ASSERTED_FAILURE",
-    "emulator/testing/blocks.py": "Raisable.UNUSED_BLOCK",
-    "emulator/testing/sync.py": "Raisable.UNUSED_BLOCK",
+    "podwire/testing/blocks.py": "Raisable.UNUSED_BLOCK",
+    "podwire/testing/sync.py": "Raisable.UNUSED_BLOCK",
 }
 
 

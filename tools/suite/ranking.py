@@ -138,8 +138,9 @@ def _similarity(
 
 
 def _module_of(path: Path) -> str:
-    module = related.dotted(path).removesuffix(".py").removesuffix(".__init__")
-    return f"podwire.{module}" if module.partition(".")[0] in related.SOURCE else module
+    if path.parts[0] in related.SOURCE:
+        path = "podwire" / related.below_podwire(path)
+    return related.dotted(path).removesuffix(".py").removesuffix(".__init__")
 
 
 @functools.cache

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-# The directories that are imported as subpackages of ``podwire``.
-SOURCE: Final = ("emulator", "agents", "etcd")
+# The package, and the directories that are imported as its subpackages.
+SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
+# Their subdirectories are unrelated packages.
+GROUPS: Final = ("agents", "apps", "emulator")
 SUITE: Final = ("tests", "examples")
 
 _FROM_IMPORT: Final = re.compile(r"^from (\S+) import (\([^)]*|.*)", re.MULTILINE)
@@ -28,7 +30,7 @@ def tests_of_packages(paths: Iterable[Path], files: Iterable[Path]) -> list[Path
     imports the package, itself or through another module of the tests.
     """
     packages = {package_of(path) for path in paths}
-    modules = {dotted("podwire" / package) for package in packages}
+    modules = {dotted("podwire" / below_podwire(package)) for package in packages}
     for helper in Path("tests").rglob("*.py"):
         if not helper.name.startswith("test_") and imports(helper, modules, "podwire."):
             modules.add(dotted(helper.with_suffix("")))
@@ -50,10 +52,15 @@ def package_of(file: Path) -> Path:
 
 def _unit_directory(package: Path) -> Path:
     """Return a package's directory in ``tests/unit``, or else that of the package around it."""
-    directory = Path("tests/unit", str(package).removeprefix("emulator/"))
-    while not directory.is_dir() and directory.parent.name not in ("unit", "agents"):
+    directory = Path("tests/unit", below_podwire(package))
+    while not directory.is_dir() and directory.parent.name not in ("unit", *GROUPS):
         directory = directory.parent
     return directory
+
+
+def below_podwire(path: Path) -> Path:
+    """Return the path that a source file or directory has in the installed package."""
+    return path.relative_to("podwire") if path.is_relative_to("podwire") else path
 
 
 def dotted(path: Path) -> str:

@@ -63,13 +63,13 @@ def select(changes: Mapping[Path, Change], suite: Suite) -> Selection:
 def _unit_tests(package: Path, tests: list[Path]) -> list[Path]:
     """Return the tests in a package's directory in ``tests/unit``, or in the closest one above."""
     parts = package.parts
-    if parts and parts[0] in ("emulator", "tools", "tests"):
+    if parts and parts[0] in ("podwire", "tools", "tests"):
         parts = parts[1:]
     own = UNIT.joinpath(*parts)
     for directory in (own, *own.parents):
         if directory == UNIT:
             break
-        if directory == UNIT / "agents":
+        if directory.parent == UNIT and directory.name in related.GROUPS:
             # Its subdirectories belong to other packages.
             return [test for test in tests if test.parent == directory]
         if found := [test for test in tests if test.is_relative_to(directory)]:

@@ -1,6 +1,6 @@
 """The dashboard at ``/ui``: a browser's application, and the server of its files.
 
-The application is in ``app/``, except for its Network page, which is in ``emulator/map/app/``.  It
+The application is in ``app/``, except for its Network page, which is in ``podwire/map/app/``.  It
 uses the Kubernetes API and the streams below ``/podwire``, with the credentials of
 ``kubectl proxy`` or ``podwire ui``.
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 
 from podwire.agents.apiserver.protocol.streaming import SAME_SITE_COOKIE
+from podwire.emulator.base.installation import IMPORT_ROOT
 from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 # The map is in a higher layer, so it cannot be imported here; its directory is found by its path.
 FOLDERS: Final = (
     Path(__file__).parent / "app",
-    Path(__file__).parents[3] / "emulator" / "map" / "app",
+    Path(IMPORT_ROOT, "podwire", "map", "app"),
 )
 MEDIA_TYPES: Final = {
     ".css": "text/css",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire import features
 from podwire.agents.controllers.shared.core.actions import Delete, Emit
 from podwire.agents.controllers.shared.core.claims import (
     OWNER_INDEX,
@@ -13,7 +14,6 @@ from podwire.agents.controllers.shared.core.claims import (
 )
 from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.base import features
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import controller_of, key_of, object_reference, uid_of

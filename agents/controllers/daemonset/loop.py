@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from podwire import features
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, replacing, soonest
 from podwire.agents.controllers.shared.core.claims import (
@@ -16,7 +17,6 @@ from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revi
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.owned_revisions import claim_revisions
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.base import features
 from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from podwire import features
 from podwire.agents.controllers.gateway.core.classes import gateway_class, plan_class, plan_features
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.base import features
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, NAMESPACES, SERVICEACCOUNTS, SERVICES

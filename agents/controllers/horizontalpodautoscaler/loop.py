@@ -5,11 +5,11 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+from podwire import features
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
-from podwire.emulator.base import features
 from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.errors import ApiError

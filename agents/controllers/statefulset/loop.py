@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire import features
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch, replacing
 from podwire.agents.controllers.shared.core.claims import (
@@ -16,7 +17,6 @@ from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revi
 from podwire.agents.controllers.shared.owned_pods import OwnedPods
 from podwire.agents.controllers.shared.owned_revisions import claim_revisions
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.base import features
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import (

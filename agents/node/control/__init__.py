@@ -1,7 +1,7 @@
 """The methods of a node's control channel: status, captures, probes and joined programs.
 
 Subcommands, tests and the map call a node through ``NodeClient`` (``emulator/host/control/``), and
-this package is the server.  It reports facts about one machine, from which ``emulator/diagnosis``
+this package is the server.  It reports facts about one machine, from which ``podwire/diagnosis``
 derives causes.  Start at ``handlers``, which imports most other modules on first use.
 
 - ``state/``: the state of the kernel and the daemons, and where the two disagree.

@@ -4,5 +4,5 @@
 sends, and ``ownership.py`` decides whether they are the user's or the cluster's own, for
 which ``exec_probes.py`` recognizes the connections of the kubelet's commands.
 ``flows.py`` records the traffic that a fault misses.  Clients add up the reports of all nodes in
-``emulator/cluster/faults/counts.py``.
+``podwire/cluster/faults/counts.py``.
 """

@@ -4,8 +4,8 @@ Only settings that were changed are stored, the others have the kernel's default
 namespace of many devices costs nothing.  A device starts with the settings of ``default``, as in
 Linux.
 
-Every setting has its effect or is in ``NOT_EMULATED``; tests/unit/net/sysctl/test_effects.py sets
-each of the others and observes the packets.
+Every setting has its effect or is in ``NOT_EMULATED``.
+tests/unit/emulator/net/sysctl/test_effects.py sets each of the others and observes the packets.
 """
 
 from __future__ import annotations

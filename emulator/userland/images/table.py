@@ -6,7 +6,7 @@ To add an image, write its module and add the name to ``IMAGES``.  Name the modu
 with ``_`` for ``-``: it is then found without importing the others.  A program gets everything it
 needs from ``ctx``: arguments, environment, network, files, clock, streams.
 ``emulator/userland/workloads`` has functions that several programs use.  Transcripts in
-tests/unit/userland/images/transcripts test an image's contents and responses.
+tests/unit/emulator/userland/images/transcripts test an image's contents and responses.
 
 Other packages can add images with entry points: see ``emulator/userland/workloads/installed.py``.
 ``podwire images`` lists all images, and the errors in those of packages.

@@ -20,7 +20,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree
 from tests.generated.diagnosis.forks import Checkpoint

@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import podwire
 from podwire import Cluster
-from podwire.emulator.testing.cluster_pool import ClusterPool
-from podwire.emulator.testing.shared_cleanup import Snapshot
+from podwire.testing.cluster_pool import ClusterPool
+from podwire.testing.shared_cleanup import Snapshot
 from tests.bench.trees import FIRST_RELEASE, tree
 from tests.support.cpu_time import adopt_orphans, processor_s
 

@@ -19,7 +19,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, ENDPOINTSLICES, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.watches import until
+from podwire.testing.watches import until
 from tests.bench.cluster.bench_cluster import node_mb
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree

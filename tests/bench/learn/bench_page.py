@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.learn.site.export import export
+from podwire.apps.learn.site.export import export
 from tests.support.browser import browser
 from tests.support.lesson_page import ELAPSED, on_map, serving, until_prompt, usage
 

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.rbac.component_tokens import component_token
 from podwire.agents.kubelet.own_node import STATUS_REPORT_S
-from podwire.emulator.cluster.multihost.hub.api.upstream import Upstream
-from podwire.emulator.cluster.state.credentials import NODE, Credentials
+from podwire.cluster.multihost.hub.api.upstream import Upstream
+from podwire.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.hub_frames import Feed

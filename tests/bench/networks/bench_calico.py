@@ -134,7 +134,7 @@ class Cluster:
     @contextlib.asynccontextmanager
     async def datastore(self) -> AsyncIterator[EtcdDatastore]:
         endpoint = self.podwire.run(
-            [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", self.podwire.name]
+            [sys.executable, "-m", "podwire.cli.main", "env", "--name", self.podwire.name]
         ).out
         line = next(line for line in endpoint.splitlines() if "ETCDCTL_ENDPOINTS" in line)
         address = line.partition("=")[2].strip("'\"; ")
@@ -158,7 +158,7 @@ async def running(nodes: int, bytecode: Path, more: str = "") -> AsyncIterator[C
         argv = ["up", "--name", "bench", str(file), "--detach"]
         up = await asyncio.to_thread(
             podwire.run,
-            [sys.executable, "-m", "podwire.emulator.cli.main", *argv],
+            [sys.executable, "-m", "podwire.cli.main", *argv],
             timeout_s=DEADLINE_S,
         )
         assert up.code == 0

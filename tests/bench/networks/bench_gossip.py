@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING
 from podwire.agents.gossip.core.events import UserEventReceived
 from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.sim.world import World, simulate
 from tests.support.networks.gossip_members import FIRST_IP, GossipWorld, Host
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
+    from podwire.cluster.virtual.simulated import SimulatedNode
 
 # Headers of IPv4 and UDP.
 HEADERS = 28

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import podwire
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.cluster.client.status import fetch_status
 from tests.support.bgp.bgp_peers import find
 from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.serf_watcher import SerfWatcher, serf_agents, watching

@@ -123,7 +123,7 @@ def environment_after(podwire: Podwire, script: str) -> dict[str, str]:
 
 def command(podwire: Podwire) -> list[str]:
     """``podwire env`` as a shell's user types it."""
-    return [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", podwire.name]
+    return [sys.executable, "-m", "podwire.cli.main", "env", "--name", podwire.name]
 
 
 def test_the_demo_passes_behind_a_proxy_and_without_kubectl(home: Path, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.spec.plan import (
+from podwire.cluster.spec.plan import (
     API_PORT,
     CLAIM_PORT,
     ETCD_PORT,
@@ -140,8 +140,8 @@ def test_a_home_that_cannot_be_written(nothing: Podwire, tmp_path: Path) -> None
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, home: Path) -> None:
     script = (
-        "import os, sys, podwire.emulator.cli.lifecycle.up, podwire.emulator.cli.lifecycle.down;"
-        "from podwire.emulator.cli.main import main;"
+        "import os, sys, podwire.cli.lifecycle.up, podwire.cli.lifecycle.down;"
+        "from podwire.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )
     home.chmod(0o700)
@@ -157,7 +157,7 @@ def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, h
 @pytest.mark.parametrize("way", [["--detach"], []])
 @pytest.mark.parametrize("after", ["etcd", "node-0"])
 def test_an_aborted_start_leaves_no_processes(nothing: Podwire, way: list[str], after: str) -> None:
-    argv = ["python", "-m", "podwire.emulator.cli.main", "up", "--name", nothing.name, *way]
+    argv = ["python", "-m", "podwire.cli.main", "up", "--name", nothing.name, *way]
     with subprocess.Popen(argv, env=nothing.env, stdout=subprocess.DEVNULL) as up:
         log = nothing.home / nothing.name / "logs" / f"{after}.log"
         wait_for(f"{after} is being started", log.exists, every_s=0.001)
@@ -167,7 +167,7 @@ def test_an_aborted_start_leaves_no_processes(nothing: Podwire, way: list[str], 
 
 
 def test_a_cluster_can_be_taken_down_early_in_startup(nothing: Podwire) -> None:
-    argv = ["python", "-m", "podwire.emulator.cli.main", "up", "-d", "--name", nothing.name]
+    argv = ["python", "-m", "podwire.cli.main", "up", "-d", "--name", nothing.name]
     with subprocess.Popen(argv, env=nothing.env, stderr=subprocess.PIPE, text=True) as up:
         wait_for("it has begun", (nothing.home / f".{nothing.name}.lock").exists, every_s=0.001)
         assert nothing.podwire("down").out == f"cluster {nothing.name!r} is down\n"

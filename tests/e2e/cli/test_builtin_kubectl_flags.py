@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from podwire.emulator.cli.builtin_kubectl import _download, _HostMachine, _Terminal
+from podwire.cli.builtin_kubectl import _download, _HostMachine, _Terminal
 from podwire.emulator.userland.shell.commands.kubectl.kubectl import run_kubectl
 from podwire.emulator.userland.shell.context import Buffer
 from tests.support.apiserver.api_servers import KUBECTLS, Result, api_server

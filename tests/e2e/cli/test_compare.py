@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.compare.processes import run_with_processes
-from podwire.emulator.compare.scenario import Pace
-from podwire.emulator.compare.variants import find
+from podwire.apps.compare.processes import run_with_processes
+from podwire.apps.compare.scenario import Pace
+from podwire.apps.compare.variants import find
+from podwire.cli.main import main
 from tests.support.harness import processes_of
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def test_a_topology_runs_in_both_modes_and_its_results_are_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
-    monkeypatch.setattr("podwire.emulator.compare.topology.experiment.WARM_UP_S", 0.0)
+    monkeypatch.setattr("podwire.apps.compare.topology.experiment.WARM_UP_S", 0.0)
     topology, results = tmp_path / "lab.txt", tmp_path / "results.csv"
     topology.write_text("nodes 3\nlink 0 1\nlink 1 2 loss=99\n")
     argv = [f"--topology-file={topology}", "--networks=gossip", "--set=profile=fast", "--runs=1"]

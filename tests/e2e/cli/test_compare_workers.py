@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.compare import runs
-from podwire.emulator.testing.search import workers
+from podwire.apps.compare import runs
+from podwire.testing.search import workers
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -16,7 +16,7 @@ from unittest.mock import AsyncMock
 import pytest
 import yaml
 
-from podwire.emulator.cli.lifecycle import compose_welcome
+from podwire.cli.lifecycle import compose_welcome
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT

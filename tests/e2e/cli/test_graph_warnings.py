@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
+from podwire.cli.kind.images import destination, load_images
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.kind.images import destination, load_images
 from tests.support.cluster.joined_programs import UserPodwire, users
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.lifecycle import doctor, launcher
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.contents import PROCESSES
-from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.stored import read_record, write_record
+from podwire.cli.lifecycle import doctor, launcher
+from podwire.cli.main import main
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.contents import PROCESSES
+from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.stored import read_record, write_record
 from podwire.emulator.host.server_programs import NAMES, find_server_programs
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from podwire.emulator.learn import catalog, text
-from podwire.emulator.learn.lesson import parse
-from podwire.emulator.learn.prose.commands import commands_in
+from podwire.apps.learn import catalog, text
+from podwire.apps.learn.lesson import parse
+from podwire.apps.learn.prose.commands import commands_in
 from tests.e2e.docs.test_documented_commands import Shell, follow
 from tests.support import documented_commands
 from tests.support.guide_sections import section
@@ -54,7 +54,7 @@ def test_each_check_of_a_walkthrough_completes_one_step(home: Path, tmp_path: Pa
 
 
 @pytest.mark.thorough(
-    repeats="tests/sim/browser/test_walkthroughs.py::test_a_built_in_walkthrough_works"
+    repeats="tests/sim/apps/browser/test_walkthroughs.py::test_a_built_in_walkthrough_works"
 )
 @pytest.mark.parametrize("name", catalog.WALKTHROUGHS)
 def test_a_built_in_walkthrough_works_in_the_shell_of_the_host(home: Path, name: str) -> None:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.map.core.element import element
-from podwire.emulator.map.core.scene.shapes import text
+from podwire.map.core.element import element
+from podwire.map.core.scene.shapes import text
 from tests.support.browser import CHROMIUM, browser
 from tests.support.map_geometry import shapes_of
 from tests.support.map_scenarios import scenarios

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from podwire.emulator.diagnosis.core.diffs.layout import remedy_text
+from podwire.diagnosis.core.diffs.layout import remedy_text
 from podwire.emulator.net.wire import pcapng
 from tests.support.browser import CHROMIUM, browser
 from tests.support.map_geometry import AREA

@@ -22,16 +22,16 @@ CLUSTER = "nodeNetwork: {cidr: 10.77.0.0/24}\nnodes: 1\ndns: false\ncontrolTraff
 # Runs a node whose host address is the content of a file, until it executes itself again.
 MOVABLE = """
 import pathlib, sys
-from podwire.emulator.cli.components import host_identity
-from podwire.emulator.cli.main import main
+from podwire.cli.components import host_identity
+from podwire.cli.main import main
 host_identity.address_towards = lambda server: pathlib.Path(sys.argv[1]).read_text() or None
 sys.exit(main(sys.argv[2:]))
 """
 # Runs a node that loses its host address after it has chosen it, and before it binds to it.
 UNLUCKY = """
 import sys
-from podwire.emulator.cli.components import host_identity, node
-from podwire.emulator.cli.main import main
+from podwire.cli.components import host_identity, node
+from podwire.cli.main import main
 node.address_towards = lambda server: "192.0.2.9"
 host_identity.address_towards = lambda server: "192.0.2.10"
 sys.exit(main(sys.argv[1:]))

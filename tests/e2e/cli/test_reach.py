@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 from tests.support.paths import ROOT
 from tests.support.reach.manifests import deployment, policy, service
 
@@ -74,7 +74,7 @@ def test_options_select_the_answers_and_the_exit_code(
 def test_a_long_run_shows_its_progress(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("podwire.emulator.cli.reach.LOG_EVERY_S", 0.01)
+    monkeypatch.setattr("podwire.cli.reach.LOG_EVERY_S", 0.01)
 
     assert main(["reach", SHOP, "--to", "api"]) == 0
     assert re.search(r"^\d+ s: created \d+ of \d+ objects$", capsys.readouterr().err, re.MULTILINE)

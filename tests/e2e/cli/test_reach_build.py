@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from podwire.apps.reach.inputs import files, tools
+from podwire.apps.reach.inputs.reader import read
 from podwire.emulator.kube.apimachinery.release import VERSION
-from podwire.emulator.reach.inputs import files, tools
-from podwire.emulator.reach.inputs.reader import read
 from tests.support.reach.trees import (
     CHART,
     PATCHES,

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.e2e
 def test_a_full_disk_is_one_line_and_no_traceback() -> None:
     with Path("/dev/full").open("wb") as full:
         done = subprocess.run(
-            [sys.executable, "-m", "podwire.emulator.cli.main", "version"],
+            [sys.executable, "-m", "podwire.cli.main", "version"],
             stdout=full,
             stderr=subprocess.PIPE,
             text=True,
@@ -25,7 +25,7 @@ def test_a_full_disk_is_one_line_and_no_traceback() -> None:
 
 
 def test_a_subcommand_works_with_standard_output_closed() -> None:
-    command = [sys.executable, "-m", "podwire.emulator.cli.main", "version"]
+    command = [sys.executable, "-m", "podwire.cli.main", "version"]
     done = subprocess.run(
         ["sh", "-c", 'exec "$@" >&-', "sh", *command],
         stderr=subprocess.PIPE,

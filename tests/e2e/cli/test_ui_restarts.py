@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
-from podwire.emulator.map import source
-from podwire.emulator.ui.server import serving
+from podwire.map import source
+from podwire.map.ui.server import serving
 from tests.support.browser import CHROMIUM, browser
 from tests.support.harness import Podwire, wait_for
 from tests.support.late_machines import LateMachines

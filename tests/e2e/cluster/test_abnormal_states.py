@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import module_of
+from podwire.cli.main import module_of
 from tests.support.harness import Done, Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -159,7 +159,7 @@ def test_a_home_owned_by_another_user_gives_a_one_line_error(tmp_path: Path, ver
     tmp_path.chmod(0o700)
     script = (
         f"import locale, os, sys, {module_of(verb)};"
-        "from podwire.emulator.cli.main import main;"
+        "from podwire.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )
     done = podwire.run([sys.executable, "-c", script, verb, "--name", "theirs"], check=False)
@@ -191,12 +191,12 @@ def test_a_home_that_is_read_only(tmp_path: Path) -> None:
 LIMITED = f"""
 import ctypes, encodings.idna, glob, importlib, locale, os, resource, shlex, signal, sys, zoneinfo
 for module in (
-    "cli.up", "cluster.launch", "cluster.components.nodes", "cluster.authority",
-    "cluster.controlplane", "host.linux.calls",
+    "cli.lifecycle.up", "cluster.launch", "cluster.components.nodes", "cluster.state.authority",
+    "cluster.components.controlplane", "emulator.host.linux.calls",
 ):
-    importlib.import_module("podwire.emulator." + module)
+    importlib.import_module("podwire." + module)
 import podwire.etcd.server.daemon
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 limit = int(sys.argv.pop(1))
 os.chown(os.environ["PODWIRE_HOME"], {NOBODY}, {NOBODY})
 os.setgroups([])

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.e2e
 
-UP = (sys.executable, "-m", "podwire.emulator.cli.main", "up", "--nodes", "1", "--name")
+UP = (sys.executable, "-m", "podwire.cli.main", "up", "--nodes", "1", "--name")
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.cluster_file import load_spec
 from tests.support.cluster.every_field import (
     DUAL_FILE,
     GRAPH_FILE,

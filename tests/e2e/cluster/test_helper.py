@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.supervisor.helper import Helper
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.supervisor.helper import Helper
 
 if TYPE_CHECKING:
     from pathlib import Path

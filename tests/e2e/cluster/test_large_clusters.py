@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.supervisor.startup import AT_ONCE
+from podwire.cluster.supervisor.startup import AT_ONCE
 from tests.support.cluster.delivery import check_delivery
 from tests.support.harness import Podwire, wait_for
 

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.components.upstream import programs
+from podwire.cluster.supervisor.component_state import ComponentState
+from podwire.cluster.supervisor.program_health import checked_programs
 from podwire.emulator.base.backoff import BackoffPolicy
-from podwire.emulator.cluster.components.upstream import programs
-from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.program_health import checked_programs
 from podwire.emulator.net.faults import HANG, ProcessFault
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.state.loopback_ranges import claim_given_range
+from podwire.cluster.state.loopback_ranges import claim_given_range
 from tests.support.harness import Podwire, processes_of, wait_for
 
 if TYPE_CHECKING:
@@ -294,7 +294,7 @@ def test_in_the_foreground_ctrl_c_removes_a_cluster(
     tmp_path: Path, number: signal.Signals, is_kept: bool
 ) -> None:
     podwire = Podwire(tmp_path, f"rt{os.getpid()}")
-    command = [sys.executable, "-m", "podwire.emulator.cli.main", "up", "--name", podwire.name]
+    command = [sys.executable, "-m", "podwire.cli.main", "up", "--name", podwire.name]
     with subprocess.Popen(
         [*command, "--nodes", "1"], env=podwire.env, stdout=subprocess.PIPE, text=True
     ) as up:

@@ -85,8 +85,8 @@ def test_an_idle_node_imports_nothing_to_return_its_memory() -> None:
     code = """
         import sys
         from podwire.emulator.base.cpython.memory import trim
-        from podwire.emulator.cluster.components.preload import share_code
-        from podwire.emulator.cluster.spec.cluster_file import load_spec
+        from podwire.cluster.components.preload import share_code
+        from podwire.cluster.spec.cluster_file import load_spec
 
         share_code(load_spec("").network)
         shared = set(sys.modules)

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state.issuance import write_credentials
+from podwire.cluster.supervisor import daemon as supervisor_module
+from podwire.cluster.supervisor.daemon import Supervisor
+from podwire.cluster.supervisor.process import run_component
+from podwire.cluster.supervisor.zygote import NODES, start_zygote
 from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state.issuance import write_credentials
-from podwire.emulator.cluster.supervisor import daemon as supervisor_module
-from podwire.emulator.cluster.supervisor.daemon import Supervisor
-from podwire.emulator.cluster.supervisor.process import run_component
-from podwire.emulator.cluster.supervisor.zygote import NODES, start_zygote
 from podwire.emulator.host.sockets.control import ControlClient
 from tests.support import waiting
 
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.component_state import ComponentState
-    from podwire.emulator.cluster.supervisor.startup import Step
-    from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
+    from podwire.cluster.spec.plan import ClusterPlan
+    from podwire.cluster.supervisor.component_state import ComponentState
+    from podwire.cluster.supervisor.startup import Step
+    from podwire.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv
 
 
@@ -154,9 +154,7 @@ def without_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     async def release_node(*_: object) -> None:
         pass
 
-    monkeypatch.setattr(
-        "podwire.emulator.cluster.supervisor.node_changes.release_node", release_node
-    )
+    monkeypatch.setattr("podwire.cluster.supervisor.node_changes.release_node", release_node)
 
 
 @pytest.mark.usefixtures("without_leases")

@@ -10,7 +10,7 @@ import pytest
 
 from podwire import Cluster, SyncCluster
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.backends.leftovers import remove_leftovers
+from podwire.testing.backends.leftovers import remove_leftovers
 from tests.support.harness import Podwire
 
 if TYPE_CHECKING:

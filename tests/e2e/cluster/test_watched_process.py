@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S, Lifetime
+from podwire.cluster.supervisor.lifetime import CHECK_INTERVAL_S, Lifetime
 from podwire.emulator.host import watched_process
 from podwire.emulator.host.watched_process import WatchedProcess
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 from tests.support.guide_sections import assert_shown, listing
 
 if TYPE_CHECKING:

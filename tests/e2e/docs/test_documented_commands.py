@@ -43,7 +43,7 @@ NOT_RUN: Final = {
     "pip install .": "tests/e2e/packaging/test_installing.py",
     "helm template shop ./chart | podwire reach -": "tests/e2e/cli/test_reach.py",
     "podwire reach new/ --base old/ -o markdown": "tests/e2e/cli/test_reach.py",
-    "podwire reach dump.yaml --without zone=b": "tests/sim/reach/test_reach.py",
+    "podwire reach dump.yaml --without zone=b": "tests/sim/apps/reach/test_reach.py",
     "make demo": ".ci/run runs it",
     "make test": "it runs this test",
 }

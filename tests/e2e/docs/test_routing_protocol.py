@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 import podwire
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 from tests.support.documented_commands import FENCE, matches, parse
 from tests.support.paths import ROOT
 

@@ -315,7 +315,7 @@ def test_dockercoins(cluster: Podwire) -> None:
             line = f"kubectl expose deployment {name} --port {port}"
             assert shell.type(line) == f"service/{name} exposed\n"
         assert masked(shell.type("kubectl get services")) == masked(SERVICES)
-        # tests/unit/userland/images/test_dockercoins.py checks how long this takes.
+        # tests/unit/emulator/userland/images/test_dockercoins.py checks how long this takes.
         wait_for(
             "the worker has recovered",
             lambda: re.search(

@@ -36,7 +36,7 @@ async def podwire_etcd(
 ) -> AsyncIterator[tuple[asyncio.subprocess.Process, list[str]]]:
     """Run the subcommand; yield the process and its log lines until it was ready."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "podwire.emulator.cli.main", "etcd", *flags),
+        *(sys.executable, "-m", "podwire.cli.main", "etcd", *flags),
         cwd=folder,
         env=_environment(**variables),
         stderr=asyncio.subprocess.PIPE,

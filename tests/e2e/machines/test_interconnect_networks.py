@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
-from podwire.emulator.cluster.multihost.interconnect.stand_ins import RESERVED_FILES
+from podwire.cluster.multihost.interconnect.stand_ins import RESERVED_FILES
 from tests.support.builders import pod, service
 from tests.support.harness import RESPONSE_TIMEOUT_S, wait_for
 from tests.support.machines import Host, Hosts

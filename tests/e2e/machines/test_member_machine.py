@@ -52,7 +52,7 @@ sys.stdin.read()
 """
 OTHER_PROTOCOL = """
 import runpy
-from podwire.emulator.cluster.multihost.link import protocol
+from podwire.cluster.multihost.link import protocol
 protocol.PROTOCOL = 99
 runpy.run_module("podwire", run_name="__main__")
 """

@@ -53,7 +53,7 @@ def cluster(home: Path) -> Iterator[Podwire]:
     podwire = Podwire(home, f"o{os.getpid()}")
     powerless = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"]
     prefix = powerless if os.geteuid() == 0 and shutil.which("setpriv") is not None else []
-    command = [sys.executable, "-m", "podwire.emulator.cli.main", "up", "--name", podwire.name]
+    command = [sys.executable, "-m", "podwire.cli.main", "up", "--name", podwire.name]
     podwire.run([*prefix, *command, "--nodes", "3", "--detach"])
     podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
     yield podwire
@@ -352,7 +352,7 @@ def test_a_trace_as_json_has_every_step(cluster: Podwire, web: dict[str, dict[st
 
 
 def test_a_node_s_command_reads_what_it_is_given(cluster: Podwire) -> None:
-    command = [sys.executable, "-m", "podwire.emulator.cli.main", "exec", "--name", cluster.name]
+    command = [sys.executable, "-m", "podwire.cli.main", "exec", "--name", cluster.name]
 
     def run(*argv: str, stdin: str | None = None) -> tuple[int, str]:
         done = cluster.run([*command, *argv], stdin=stdin, check=False)
@@ -381,7 +381,7 @@ def test_a_script_in_the_shell_s_input_runs_without_prompts(cluster: Podwire) ->
     command = [
         sys.executable,
         "-m",
-        "podwire.emulator.cli.main",
+        "podwire.cli.main",
         "shell",
         "--name",
         cluster.name,
@@ -399,7 +399,7 @@ def test_ctrl_c_interrupts_the_command_but_not_the_shell(cluster: Podwire) -> No
     command = [
         sys.executable,
         "-m",
-        "podwire.emulator.cli.main",
+        "podwire.cli.main",
         "shell",
         "--name",
         cluster.name,

@@ -104,12 +104,13 @@ def test_an_installation_claims_one_name(dist: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "app", ["agents/apiserver/dashboard/app", "emulator/map/app", "emulator/learn/site/app"]
+    "app",
+    ["podwire/agents/apiserver/dashboard/app", "podwire/map/app", "podwire/apps/learn/site/app"],
 )
 def test_the_wheel_includes_the_web_pages(dist: Path, app: str) -> None:
     (wheel,) = dist.glob("*.whl")
     folder = ROOT / app
-    files = {f"podwire/{path.relative_to(ROOT)}" for path in folder.rglob("*.*")}
+    files = {f"{path.relative_to(ROOT)}" for path in folder.rglob("*.*")}
     assert len(files) > 10
     names = zipfile.ZipFile(wheel).namelist()
     assert files <= {*names}

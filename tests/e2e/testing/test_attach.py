@@ -21,11 +21,11 @@ from aiohttp import web
 
 import podwire
 from podwire import ApiError, Cluster, SyncCluster, UsageError
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.cluster.client.status import fetch_status
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.attached.leftovers import describe_leftovers
+from podwire.testing.attached.leftovers import describe_leftovers
 from tests.support.claims import pod_with_claims
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for
@@ -247,7 +247,7 @@ async def test_a_host_program_is_rejected_with_the_reason_of_its_node(
     def join_pod(*_: object) -> None:
         raise podwire.PodwireError("this container is not allowed to create namespaces")
 
-    monkeypatch.setattr("podwire.emulator.cluster.client.pod_namespace.join_pod", join_pod)
+    monkeypatch.setattr("podwire.cluster.client.pod_namespace.join_pod", join_pod)
     async with Cluster.attach(user.name) as cluster:
         with pytest.raises(UsageError, match=r"run: the node of pod/idle .* create namespaces"):
             await cluster.run([sys.executable], name="idle").__aenter__()

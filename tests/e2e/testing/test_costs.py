@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.cluster.client.status import MAX_NEAR_CONNECTIONS
+from podwire.cluster.client.status import MAX_NEAR_CONNECTIONS
 from tests.support.inner_pytest import run_plain_pytest
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.e2e
 
 SCANS = """
     import pytest
-    from podwire.emulator.testing.serving.files import bound_methods
+    from podwire.testing.serving.files import bound_methods
 
     @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
     async def test_scan(podwire_cluster, tmp_path):

@@ -29,7 +29,7 @@ def test_python_exits_although_a_native_call_never_returns() -> None:
 
 STILL_WORKING = """
 import threading
-from podwire.emulator.testing.serving.threads import threads_in_pods
+from podwire.testing.serving.threads import threads_in_pods
 
 def work():
     flags = threading.current_thread().daemon, threading.Thread().daemon
@@ -50,7 +50,7 @@ def test_python_waits_for_a_thread_that_is_not_abandoned() -> None:
 
 LEFT_OPEN = """
 import asyncio, threading, time
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 async def wait():
     try:

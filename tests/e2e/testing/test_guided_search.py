@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.search.workers import Died, Workers
+from podwire.testing.search.workers import Died, Workers
 from tests.support.inner_pytest import run_pytest
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster, PodwireError, Replica, SyncCluster, UsageError, current_pod
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
-from podwire.emulator.testing.serving.host_programs import until_exit
+from podwire.testing.instances.errors import ServedCodeWarning
+from podwire.testing.serving.host_programs import until_exit
 from tests.support.cluster.joined_programs import skip_without_namespaces
 from tests.support.guide_sections import run_async_listing
 

@@ -20,7 +20,7 @@ SEARCH = """
 import sys
 import pytest
 
-NEEDED = {"podwire.agents.controllers.cronjob.core", "podwire.emulator.diagnosis.matrix"}
+NEEDED = {"podwire.agents.controllers.cronjob.core", "podwire.diagnosis.matrix"}
 for name in NEEDED:
     sys.modules.pop(name, None)
 

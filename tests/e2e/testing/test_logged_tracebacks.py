@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 TESTS = """
     import asyncio, logging, os, pytest
     from podwire.emulator.base.text.printable import printable
-    from podwire.emulator.cluster.supervisor.process import run_component
+    from podwire.cluster.supervisor.process import run_component
     from podwire.emulator.net.sim.world import simulate
 
     async def log_bug(world):

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search.workers import Workers
+from podwire.testing.search.workers import Workers
 from tests.support.inner_pytest import PODWIRE, environment, run_pytest
 from tests.support.waiting import until
 
@@ -210,8 +210,7 @@ def test_the_summary_is_written_during_a_search_and_after_ctrl_c(
 ) -> None:
     (tmp_path / "test_it.py").write_text(textwrap.dedent(ENDLESS))
     (tmp_path / "conftest.py").write_text(
-        "from podwire.emulator.testing.plugin import fault_search\n"
-        "fault_search.PUBLISH_EVERY_S = 0\n"
+        "from podwire.testing.plugin import fault_search\nfault_search.PUBLISH_EVERY_S = 0\n"
     )
     os.mkfifo(fifo := tmp_path / "fifo")
     argv = [sys.executable, "-m", "pytest", *PODWIRE, *options]

@@ -69,7 +69,7 @@ def test_failing_commands_print_the_same_as_on_linux(tmp_path: Path) -> None:
 
 
 def test_users_code_under_the_plugin() -> None:
-    files = ("tests/sim/testing/test_host_numbers.py", "tests/unit/base/test_linux.py")
+    files = ("tests/sim/testing/test_host_numbers.py", "tests/unit/emulator/base/test_linux.py")
     chosen = ("-k", "test_host_numbers or class_of_the_host")
     code, out, _ = python("-m", "pytest", "-q", "-p", "no:cacheprovider", *files, *chosen)
     assert code == 0, out

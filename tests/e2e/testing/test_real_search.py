@@ -243,7 +243,7 @@ def test_each_kind_of_result_is_reported(tmp_path: Path) -> None:
 
 def test_a_run_that_ignores_its_time_limit_is_killed(tmp_path: Path) -> None:
     tests = """
-    from podwire.emulator.testing.search.realtime import reaper
+    from podwire.testing.search.realtime import reaper
     reaper.GRACE_S = 1
 
     @pytest.mark.podwire(explore=1, time_limit=2)
@@ -284,7 +284,7 @@ def test_a_failure_while_processes_wait_for_a_cpu_is_repeated(tmp_path: Path) ->
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGKILL"])
 def test_nothing_survives_the_end_of_pytest(name: str, tmp_path: Path) -> None:
     tests = """
-    from podwire.emulator.testing.search.realtime.process_tree import all_processes, read_text
+    from podwire.testing.search.realtime.process_tree import all_processes, read_text
 
     @pytest.mark.podwire(explore=1, nodes=1, dns=False)
     async def test_waits(podwire_cluster, data, tmp_path):
@@ -379,7 +379,7 @@ def test_a_replay_with_a_host_program_reports_the_timeline_of_a_failed_run(tmp_p
     files = {
         "test_it.py": HELPERS + tests,
         "conftest.py": """
-            from podwire.emulator.testing.search.realtime import rates
+            from podwire.testing.search.realtime import rates
             rates.REPLAYS = 2
         """,
         "resets.yaml": f"version: 4\nseed: 1\nfaults:\n{resets}",
@@ -427,7 +427,7 @@ def test_a_search_with_a_real_image(control_plane: str, tmp_path: Path) -> None:
         check=True,
     )
     tests = """
-    from podwire.emulator.testing.search.realtime.process_tree import all_processes, read_text
+    from podwire.testing.search.realtime.process_tree import all_processes, read_text
 
     @pytest.mark.podwire("cluster.yaml", explore=1)
     async def test_restarts(podwire_cluster):

@@ -51,7 +51,7 @@ FILES = {
 }
 # A passing replay tries all nearby runs.
 FEW_NEIGHBORS = """
-    from podwire.emulator.testing.search.core import neighbors
+    from podwire.testing.search.core import neighbors
     neighbors.MAX_NEIGHBORS = 3
 """
 REGRESSIONS = """

@@ -17,7 +17,7 @@ HEAD = """
     import asyncio, contextlib, mmap, os, shelve, shutil, sqlite3, subprocess
     from pathlib import Path
     import pytest
-    from podwire.emulator.testing.plugin import forks
+    from podwire.testing.plugin import forks
 
     assert callable(forks.cpu_share)
     forks.cpu_share = lambda _: 3

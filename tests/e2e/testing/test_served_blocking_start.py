@@ -12,7 +12,7 @@ import pytest
 
 import podwire
 from podwire import Cluster, UsageError
-from podwire.emulator.testing.serving import blocked_loop
+from podwire.testing.serving import blocked_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable

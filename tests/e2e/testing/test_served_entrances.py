@@ -22,7 +22,7 @@ from aiohttp import web
 
 import podwire
 from podwire import Cluster
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
+from podwire.testing.instances.errors import ServedCodeWarning
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator

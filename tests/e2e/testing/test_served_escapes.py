@@ -29,9 +29,9 @@ import uvloop
 
 import podwire
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.emulator.testing.instances.errors import COLLECTORS, ServedError
-from podwire.emulator.testing.instances.instance import outside_pods
-from podwire.emulator.testing.serving import loaded_settings, strictness
+from podwire.testing.instances.errors import COLLECTORS, ServedError
+from podwire.testing.instances.instance import outside_pods
+from podwire.testing.serving import loaded_settings, strictness
 from tests.e2e.testing.test_served_network import in_virtual_time, pod, run, running
 
 if TYPE_CHECKING:
@@ -414,7 +414,7 @@ async def test_a_process_pool_of_the_test_is_reported_in_real_time(
 
 STALLING = """
 import asyncio, os, threading, podwire
-from podwire.emulator.testing.simulation import threads
+from podwire.testing.simulation import threads
 threads.STUCK_AFTER_S = 0.2
 
 async def main():

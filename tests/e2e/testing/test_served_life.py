@@ -18,9 +18,9 @@ from aiohttp import web
 
 import podwire
 from podwire import Cluster, PodwireError, UsageError
-from podwire.emulator.testing.instances.instance import Instance
-from podwire.emulator.testing.serving.teardown import unwind
-from podwire.emulator.testing.serving.threads import threads_in_pods
+from podwire.testing.instances.instance import Instance
+from podwire.testing.serving.teardown import unwind
+from podwire.testing.serving.threads import threads_in_pods
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -27,8 +27,8 @@ from aiohttp import web
 import podwire
 from podwire import ApiError, Cluster, PodwireError, UsageError
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
+from podwire.testing.instances.errors import ServedCodeWarning
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import UsageError
-from podwire.emulator.testing.instances.retry_loops import MAX_IGNORED
+from podwire.testing.instances.retry_loops import MAX_IGNORED
 from tests.e2e.testing.test_served_network import in_virtual_time
 from tests.support.loopback import OWN_PREFIX
 

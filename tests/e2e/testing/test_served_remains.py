@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire import Cluster
-    from podwire.emulator.testing.instances.errors import ServedError
+    from podwire.testing.instances.errors import ServedError
     from tests.e2e.testing.test_served_network import Check
 
 __all__ = ["reports", "run", "running"]

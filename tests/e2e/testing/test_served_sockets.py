@@ -26,8 +26,8 @@ from anyio.abc import SocketAttribute
 
 import podwire
 from podwire import Cluster
+from podwire.cluster.state.authority import Authority
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.state.authority import Authority
 from tests.e2e.testing.test_served_network import in_virtual_time, pod, run, running
 
 if TYPE_CHECKING:

@@ -20,9 +20,9 @@ import trio  # before any served code can import it, which would give it the hoo
 import zmq
 
 from podwire import PodwireError, UsageError
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
-from podwire.emulator.testing.instances.thread_exit import MAX_SAME_KILLS
-from podwire.emulator.testing.serving.network.unhooked import DELIVERY_S
+from podwire.testing.instances.errors import ServedCodeWarning
+from podwire.testing.instances.thread_exit import MAX_SAME_KILLS
+from podwire.testing.serving.network.unhooked import DELIVERY_S
 from tests.e2e.testing.test_served_network import in_virtual_time, run, running
 from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT

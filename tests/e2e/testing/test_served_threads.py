@@ -13,9 +13,9 @@ import anyio.to_thread
 import pytest
 
 import podwire
-from podwire.emulator.testing.instances.instance import Instance
-from podwire.emulator.testing.serving.teardown import unwind
-from podwire.emulator.testing.serving.threads import threads_in_pods
+from podwire.testing.instances.instance import Instance
+from podwire.testing.serving.teardown import unwind
+from podwire.testing.serving.threads import threads_in_pods
 from tests.e2e.testing.test_served_life import TICK_S
 from tests.support.waiting import until
 

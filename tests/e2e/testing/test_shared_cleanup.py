@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.testing.shared_cleanup import Snapshot
+from podwire.testing.shared_cleanup import Snapshot
 
 if TYPE_CHECKING:
     from podwire import Cluster

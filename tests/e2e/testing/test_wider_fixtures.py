@@ -319,7 +319,7 @@ def test_every_cluster_reports_the_period_of_the_failed_test(tmp_path: Path) -> 
 
         @pytest.mark.podwire(nodes=1, dns=False)
         def test_over_the_limit(podwire_cluster, monkeypatch):
-            monkeypatch.setattr("podwire.emulator.testing.plugin.cluster_watch.MAX_RUNNING", 1)
+            monkeypatch.setattr("podwire.testing.plugin.cluster_watch.MAX_RUNNING", 1)
             assert False, f"expected: It omits {KEPT[0].name}!"
 
         def test_unrelated():

@@ -26,10 +26,10 @@ import networkx as nx
 import yaml
 
 import podwire
-from podwire.emulator.cluster.spec.topology_field import read_graph_file
-from podwire.emulator.compare.topology.core.results import Condition
-from podwire.emulator.compare.topology.runs import Job, run
-from podwire.emulator.compare.topology.schedule import read_schedule
+from podwire.apps.compare.topology.core.results import Condition
+from podwire.apps.compare.topology.runs import Job, run
+from podwire.apps.compare.topology.schedule import read_schedule
+from podwire.cluster.spec.topology_field import read_graph_file
 from tests.generated.harness import Harness, Verdict, main
 
 if TYPE_CHECKING:

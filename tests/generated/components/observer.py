@@ -19,17 +19,17 @@ from typing import Any, Final
 
 import aiohttp
 
+from podwire.cli import diagnose
+from podwire.cli.running_cluster import RunningCluster
+from podwire.cluster.client.status import node_socket
+from podwire.cluster.state.home import cluster_directory
+from podwire.cluster.state.switches import ask, find_etcd_switch, switch_of
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cli import diagnose
-from podwire.emulator.cli.running_cluster import RunningCluster
-from podwire.emulator.cluster.client.status import node_socket
-from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES, PODS, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.commands import run_in_pod
+from podwire.testing.commands import run_in_pod
 
 RESOURCES: Final = {"Node": NODES, "Pod": PODS, "Service": SERVICES, "ConfigMap": CONFIGMAPS}
 REQUEST_TIMEOUT_S: Final = 45.0

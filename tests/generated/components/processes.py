@@ -15,8 +15,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.spec.plan import claim_address, preferred_range
-from podwire.emulator.cluster.state.contents import CLAIMED
+from podwire.cluster.spec.plan import claim_address, preferred_range
+from podwire.cluster.state.contents import CLAIMED
 from podwire.emulator.host.linux import calls
 from tests.generated.components.driver import Driver, Instance, SequenceError
 from tests.generated.components.sequences import Layout, State

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire import PodwireError
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.testing.journal import cluster_time
+from podwire.testing.journal import cluster_time
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -20,8 +20,8 @@ import traceback
 from multiprocessing.connection import Pipe, wait
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from podwire.emulator.base import features
-from podwire.emulator.testing.backends.leftovers import create_directory
+from podwire import features
+from podwire.testing.backends.leftovers import create_directory
 from tests.generated.diagnosis.forks import LIMIT_S, CopyError, cpu_limit, cpu_s, fork
 from tests.generated.diagnosis.results import Result
 from tests.generated.diagnosis.runs import Judge
@@ -41,12 +41,12 @@ RUN_CPU_LIMIT_S: Final = 60
 _LOOKAHEAD: Final = 8
 # Otherwise every copy of a cluster would import what it needs of these.
 _PRELOADED: Final = (
-    "podwire.emulator.diagnosis",
+    "podwire.diagnosis",
     "podwire.emulator.userland.shell.commands.kubectl",
     "podwire.emulator.userland.shell.commands.net",
     "podwire.emulator.userland.dns",
-    "podwire.emulator.cluster.faults",
-    "podwire.emulator.cluster.virtual",
+    "podwire.cluster.faults",
+    "podwire.cluster.virtual",
     "podwire.agents.node.control",
 )
 

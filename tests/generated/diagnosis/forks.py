@@ -12,7 +12,7 @@ import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
-from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+from podwire.testing.search.snapshots import DirectorySnapshot
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

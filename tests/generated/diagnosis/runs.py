@@ -8,7 +8,7 @@ import functools
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 from tests.generated.diagnosis.answers import findings_that_count, trace_that_counts
 from tests.generated.diagnosis.changes.distractions import distractions
 from tests.generated.diagnosis.customizations.catalog import RECIPES

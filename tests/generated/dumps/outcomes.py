@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.apps.reach.blueprint.differences import LEFT_OUT, NO_CALLS, NODES_ARE_NEW
+from podwire.apps.reach.blueprint.objects import identity
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import annotations_of, controller_of, labels_of
-from podwire.emulator.reach.blueprint.differences import LEFT_OUT, NO_CALLS, NODES_ARE_NEW
-from podwire.emulator.reach.blueprint.objects import identity
 from tests.generated.diagnosis.changes.change import word
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from podwire.emulator.reach.blueprint.objects import Identity
+    from podwire.apps.reach.blueprint.objects import Identity
     from tests.generated.diagnosis.changes.change import Change
     from tests.generated.diagnosis.shapes import Object
 

@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import podwire
-from podwire.emulator.diagnosis.core.model.finding import FindingKind
-from podwire.emulator.reach.blueprint.install import install
-from podwire.emulator.reach.blueprint.objects import identity
-from podwire.emulator.reach.blueprint.plan import plan
-from podwire.emulator.reach.inputs.reader import read
-from podwire.emulator.reach.notes import notes_of
-from podwire.emulator.reach.run import Request, read_questions
-from podwire.emulator.reach.run import run as run_reach
+from podwire.apps.reach.blueprint.install import install
+from podwire.apps.reach.blueprint.objects import identity
+from podwire.apps.reach.blueprint.plan import plan
+from podwire.apps.reach.inputs.reader import read
+from podwire.apps.reach.notes import notes_of
+from podwire.apps.reach.run import Request, read_questions
+from podwire.apps.reach.run import run as run_reach
+from podwire.diagnosis.core.model.finding import FindingKind
 from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.generated.diagnosis.answers import Form
 from tests.generated.diagnosis.clients import Clients
@@ -26,8 +26,8 @@ from tests.generated.dumps.outcomes import LOST, Loaded, edited_objects, outcome
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from podwire.emulator.reach.blueprint.plan import Blueprint
-    from podwire.emulator.testing.simulation.simulation import Simulation
+    from podwire.apps.reach.blueprint.plan import Blueprint
+    from podwire.testing.simulation.simulation import Simulation
     from tests.generated.diagnosis.changes.change import Change
     from tests.generated.diagnosis.clients import Flow
     from tests.generated.diagnosis.plans import Plan

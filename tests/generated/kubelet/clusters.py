@@ -10,8 +10,8 @@ from podwire import Cluster
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import NODES
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.commands import run_in_pod
-from podwire.emulator.testing.objects import Objects
+from podwire.testing.commands import run_in_pod
+from podwire.testing.objects import Objects
 from tests.generated.kubelet.real_network import RealPodNetwork
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-    from podwire.emulator.testing.observed import Completed
+    from podwire.testing.observed import Completed
 
 # Both clusters have this image, so they get the same manifests.
 IMAGE: Final = "busybox:1.35"

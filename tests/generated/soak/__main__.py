@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.testing.search.core.steps import entry_line
+from podwire.testing.search.core.steps import entry_line
 from tests.generated.harness import Harness, Verdict, main
 from tests.generated.soak.runner import run_sequence, shrunk
 from tests.generated.soak.sequences import STEPS, SoakStep, draw_sequence, format_steps, parse_steps

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire import ApiError, PodwireError, UsageError
 from podwire.emulator.kube.client.resource import NODES, PODS
-from podwire.emulator.testing.schedule import inject, read_timetable
-from podwire.emulator.testing.search.core.steps import SECOND, entry_line
+from podwire.testing.schedule import inject, read_timetable
+from podwire.testing.search.core.steps import SECOND, entry_line
 from tests.generated.soak.sequences import OPERATIONS
 from tests.support.builders import pod
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from podwire import Cluster
-    from podwire.emulator.testing.search.core.steps import Step
+    from podwire.testing.search.core.steps import Step
     from tests.generated.soak.state import StateReader
 
 # Like a user, the soak repeats a request that another fault prevents.

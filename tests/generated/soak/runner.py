@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import podwire
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.testing.search.core.shrinker import shrink
+from podwire.testing.search.core.shrinker import shrink
 from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.generated.diagnosis.commands import Terminal, commands_in
 from tests.generated.recovered.addresses import duplicates, violations_of
@@ -28,7 +28,7 @@ from tests.generated.soak.state import StateReader
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
-    from podwire.emulator.testing.search.core.shrinker import Schedule
+    from podwire.testing.search.core.shrinker import Schedule
 
 # The pause before each check doubles, between these values.
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 4, 60

@@ -7,8 +7,8 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.fault_kinds import KINDS, FaultKind
-from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_step
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_step
+from podwire.testing.search.core.steps import MS, SECOND, Step
 from tests.generated.soak.setups import ALL_NODES, FIRST_NODES, SETUPS
 
 if TYPE_CHECKING:

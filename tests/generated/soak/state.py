@@ -16,7 +16,7 @@ from tests.generated.soak.setups import POD_RANGE
 
 if TYPE_CHECKING:
     from podwire import Cluster
-    from podwire.emulator.cluster.virtual.hosts import NodeHost
+    from podwire.cluster.virtual.hosts import NodeHost
     from podwire.emulator.net.stack.netns import NetNs
 
 LEASES: Final = b"/coreos.com/network/subnets/"

@@ -11,7 +11,7 @@ import pytest
 
 import podwire
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.testing.search.core.steps import MS, SECOND
+from podwire.testing.search.core.steps import MS, SECOND
 from tests.generated.recovered.addresses import (
     Claim,
     Kernel,

@@ -17,8 +17,8 @@ from aiohttp import web
 
 from podwire.agents.apiserver.config import FrontProxy
 from podwire.agents.controllers import ControllersConfig, run_controllers
+from podwire.cluster.state.authority import Authority
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import KubeConfig
 from tests.support.apiserver.api_servers import TOKEN, api_server, free_port

@@ -15,8 +15,8 @@ import pytest
 from podwire.agents.apiserver.handlers import hubs, watch_stream
 from podwire.agents.apiserver.rbac.component_tokens import component_token
 from podwire.agents.apiserver.storage.cache import Cache
-from podwire.emulator.cluster.multihost.hub.api import upstream
-from podwire.emulator.cluster.multihost.hub.api.upstream import Upstream
+from podwire.cluster.multihost.hub.api import upstream
+from podwire.cluster.multihost.hub.api.upstream import Upstream
 from podwire.emulator.kube.client import heartbeats
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -31,7 +31,7 @@ from tests.support.waiting import until
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from podwire.emulator.cluster.multihost.hub.api.daemon import ApiHubConfig
+    from podwire.cluster.multihost.hub.api.daemon import ApiHubConfig
     from podwire.emulator.kube.client.heartbeats import KubeletClient
 
 KEY = "component-key"

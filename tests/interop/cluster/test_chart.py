@@ -16,8 +16,8 @@ import pytest
 import yaml
 
 from podwire.agents import networks
-from podwire.emulator.cli.main import complete_parser
-from podwire.emulator.cluster.spec.default_networks import SPANNING_NODES
+from podwire.cli.main import complete_parser
+from podwire.cluster.spec.default_networks import SPANNING_NODES
 from tests.support.apiserver.api_servers import TOKEN
 from tests.support.apiserver.real_apiserver import Client, real_api_server, why_missing
 from tests.support.client_versions import fetched

@@ -6,14 +6,14 @@ import logging
 
 import pytest
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.components import control_plane_lock
-from podwire.emulator.cluster.components.control_plane_lock import (
+from podwire.cluster.components import control_plane_lock
+from podwire.cluster.components.control_plane_lock import (
     PREFIX,
     ControlPlaneLock,
     Holder,
     LockLostError,
 )
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import NO_ACCESS, Delete, EtcdClient, EtcdError, Get, Put, version
 from podwire.etcd.client.fence import fenced
 from tests.support.etcd.etcd_servers import NO_REAL_ETCD, memory_etcd, real_etcd, real_etcd_binary

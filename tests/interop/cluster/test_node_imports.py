@@ -13,7 +13,7 @@ def test_nodes_do_not_load_kinds() -> None:
     code = f"""
         import sys
         import podwire.agents.calico.network, podwire.agents.flannel.network
-        import podwire.emulator.cluster.components.preload
+        import podwire.cluster.components.preload
 
         assert "podwire.agents.node.daemon" in sys.modules
         loaded = [name for name in sys.modules if name.startswith("{kinds.__name__}")]

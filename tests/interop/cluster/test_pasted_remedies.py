@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from podwire.diagnosis.core.model.obstacle import on_node, reported
+from podwire.diagnosis.core.views import objects
 from podwire.emulator.base.commands import Command, suggest, suggesting_for
-from podwire.emulator.diagnosis.core.model.obstacle import on_node, reported
-from podwire.emulator.diagnosis.core.views import objects
 from podwire.emulator.host.control.wants import one_command
-from podwire.emulator.testing.report.builder import sections
+from podwire.testing.report.builder import sections
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of, set_scene
 from tests.support.effort import examples

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.capture import wireshark_options
+from podwire.cli.capture import wireshark_options
 from podwire.emulator.net.wire import ethernet, ip, pcapng
 from tests.support.net import tshark
 from tests.support.net.random_frames import RandomFrames

@@ -7,7 +7,7 @@ import statistics
 import pytest
 
 from podwire.agents.gossip.core.events import UserEventReceived
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.cluster_file import load_spec
 from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.gossip_nodes import NodeWorld
 from tests.support.networks.serf_watcher import serf_agents, watching

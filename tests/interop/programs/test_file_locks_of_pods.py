@@ -13,8 +13,8 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.testing.serving.environment import ENVIRONMENT
-from podwire.emulator.testing.serving.files import locks
+from podwire.testing.serving.environment import ENVIRONMENT
+from podwire.testing.serving.files import locks
 from tests.support.bare_pods import start
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.learn.site import npmrc
+from podwire.apps.learn.site import npmrc
 
 # Each level also sets the keys of the levels that override it.
 LEVELS = ("environment", "project", "user", "global")
@@ -70,5 +70,5 @@ def test_settings_agree_with_npm(tmp_path, monkeypatch, is_workspace):
 
 
 def test_the_download_needs_no_dependency():
-    program = "from podwire.emulator.learn.site import npm; npm.fetch"
+    program = "from podwire.apps.learn.site import npm; npm.fetch"
     subprocess.run([sys.executable, "-S", "-c", program], cwd=Path(__file__).parents[3], check=True)

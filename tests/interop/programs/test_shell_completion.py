@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.cluster.state.contents import PROCESSES
+from podwire.cluster.state.contents import PROCESSES
 from tests.support.typed_terminal import TypedTerminal
 
 # A command line, and its last argument after the Tab key.

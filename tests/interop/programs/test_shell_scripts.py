@@ -14,7 +14,7 @@ from tests.support.programs.shell_errors import cases, real_words
 if TYPE_CHECKING:
     from pathlib import Path
 
-FILES = sorted((ROOT / "tests/unit/userland/shell/scripts").glob("*.txt"))
+FILES = sorted((ROOT / "tests/unit/emulator/userland/shell/scripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

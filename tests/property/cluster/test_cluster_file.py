@@ -9,8 +9,8 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.effort import examples
 from tests.support.strategies import UNICODE
 

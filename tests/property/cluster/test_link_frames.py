@@ -6,10 +6,10 @@ import itertools
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.cluster.multihost.link import frames
+from podwire.cluster.multihost.link.frames import Decoder, Kind
+from podwire.cluster.multihost.link.identity import prove
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.cluster.multihost.link import frames
-from podwire.emulator.cluster.multihost.link.frames import Decoder, Kind
-from podwire.emulator.cluster.multihost.link.identity import prove
 from tests.support.strategies import UNICODE
 
 NUMBERS = st.integers(0, 2**32 - 1)

@@ -12,13 +12,13 @@ from xml.etree import ElementTree as ET
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.map.core.details import details
-from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Size, Snapshot, View, key
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.map.core.details import details
+from podwire.map.core.scene import draw, layout
+from podwire.map.core.scene.markup import markup
+from podwire.map.core.snapshot import LAYERS, Flow, NicLoad, Size, Snapshot, View, key
 from tests.support.effort import examples
 from tests.support.map_geometry import distance_to, problems, shapes_of
 from tests.support.map_sizes import sizes

@@ -11,15 +11,15 @@ from xml.etree import ElementTree as ET
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Subject
-from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.markup import markup, svg_file
-from podwire.emulator.map.core.scene.typography import fit_address, fit_pod, width_of, workload_of
-from podwire.emulator.map.core.snapshot import LAYERS, Flow, Size, Snapshot, View, key
-from podwire.emulator.map.styles import stylesheet
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import Depth, Finding, Subject
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
+from podwire.map.core.scene import draw, layout
+from podwire.map.core.scene.markup import markup, svg_file
+from podwire.map.core.scene.typography import fit_address, fit_pod, width_of, workload_of
+from podwire.map.core.snapshot import LAYERS, Flow, Size, Snapshot, View, key
+from podwire.map.styles import stylesheet
 from tests.support.effort import examples
 from tests.support.map_geometry import arrows_of, problems
 from tests.support.map_sizes import sizes

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.diagnosis.core.packets.causal_order import Offset, in_causal_order, unreceived
+from podwire.diagnosis.core.packets.causal_order import Offset, in_causal_order, unreceived
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

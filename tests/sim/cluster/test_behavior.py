@@ -7,7 +7,7 @@ import pytest
 from podwire import Cluster
 from podwire.emulator.base.behavior import CURRENT, behavior_of_format
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 
 @pytest.mark.parametrize("behavior", [CURRENT, behavior_of_format(7)])

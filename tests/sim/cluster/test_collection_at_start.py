@@ -8,8 +8,8 @@ import gc
 import pytest
 
 import podwire
+from podwire.cluster.virtual import cluster
 from podwire.emulator.base.cpython.collector import DEFAULTS, RUNNING, STARTING, Thresholds
-from podwire.emulator.cluster.virtual import cluster
 
 
 @pytest.mark.parametrize(("large_from", "running"), [(1, RUNNING), (2, DEFAULTS[0])])

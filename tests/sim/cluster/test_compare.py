@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.compare.scenario import Pace
-from podwire.emulator.compare.variants import find, known
-from podwire.emulator.compare.virtual import run_in_virtual_time
+from podwire.apps.compare.scenario import Pace
+from podwire.apps.compare.variants import find, known
+from podwire.apps.compare.virtual import run_in_virtual_time
 
 if TYPE_CHECKING:
-    from podwire.emulator.compare.scenario import Values
+    from podwire.apps.compare.scenario import Values
 
 # How long to wait for a dead node and a broken link.  Only calico waits for BGP's hold time.
 WAITS_S = {"calico": (250, 6), "gossip": (15, 20), "weave": (70, 62), "flannel": (15, 6)}

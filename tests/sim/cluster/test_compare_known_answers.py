@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.apps.compare.topology.core.results import Condition
+from podwire.apps.compare.topology.runs import Job, run
+from podwire.apps.compare.topology.schedule import read_schedule
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.compare.topology.core.results import Condition
-from podwire.emulator.compare.topology.runs import Job, run
-from podwire.emulator.compare.topology.schedule import read_schedule
 from podwire.emulator.net.graphs.file_format import parse_topology
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.compare.topology.core.results import Result
+    from podwire.apps.compare.topology.core.results import Result
 
 pytestmark = pytest.mark.slow
 
@@ -74,7 +74,7 @@ class Node(NodeNetwork):
 
 @pytest.fixture(autouse=True)
 def no_warm_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("podwire.emulator.compare.topology.experiment.WARM_UP_S", 0.0)
+    monkeypatch.setattr("podwire.apps.compare.topology.experiment.WARM_UP_S", 0.0)
 
 
 def measure(folder: Path, source: str, nodes: int, faults: str, duration_s: float) -> Result:

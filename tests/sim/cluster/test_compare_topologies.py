@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.apps.compare.topology import experiment
+from podwire.apps.compare.topology.core.results import Condition
+from podwire.apps.compare.topology.runs import Job, run
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.compare.topology import experiment
-from podwire.emulator.compare.topology.core.results import Condition
-from podwire.emulator.compare.topology.runs import Job, run
 from podwire.emulator.net.graphs.file_format import parse_topology
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster, until_ready
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.cluster import VirtualCluster, until_ready
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import controller_of, is_deleting, uid_of

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from podwire.emulator.cli.virtual_shell.typist import typist
+from podwire.cli.virtual_shell.typist import typist
 from tests.sim.cluster.test_documented_pages import HELLO, copy_example, follow, run_steps
 from tests.sim.map.test_live import watching
 from tests.support.documented_commands import Step, parse

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from podwire.emulator.cli import main
-from podwire.emulator.cli.lifecycle.up import request_of
-from podwire.emulator.cli.virtual_shell.typist import typist
+from podwire.cli import main
+from podwire.cli.lifecycle.up import request_of
+from podwire.cli.virtual_shell.typist import typist
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
+from podwire.testing.backends.virtual import Simulated
 from tests.sim.cluster.test_documented_pages import follow
 from tests.support.documented_commands import Step, parse
 from tests.support.guide_sections import section

@@ -10,8 +10,8 @@ import pytest
 import podwire
 from docs.tools.limit_reference import SOURCE, read_limits
 from podwire import Cluster, UsageError
-from podwire.emulator.cluster.spec.kind_config.decoder import decode
-from podwire.emulator.cluster.spec.kind_config.translation import Translation
+from podwire.cluster.spec.kind_config.decoder import decode
+from podwire.cluster.spec.kind_config.translation import Translation
 from podwire.etcd.server import flags
 
 pytestmark = pytest.mark.slow

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.cli.virtual_shell.typist import typist
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cli.main import main
+from podwire.cli.virtual_shell.typist import typist
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
+from podwire.testing.backends.virtual import Simulated
 from tests.support.documented_commands import Step, matches, parse, read_section
 from tests.support.guide_sections import assert_shown, listing, run_async_listing
 from tests.support.lessons import EXAMPLE, VERIFY_EXAMPLE, VERIFY_WALKTHROUGH, WALKTHROUGH
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire import Cluster
-    from podwire.emulator.learn.walkthrough_verification import Shell
+    from podwire.apps.learn.walkthrough_verification import Shell
 
 pytestmark = pytest.mark.slow
 

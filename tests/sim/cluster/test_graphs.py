@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import Cluster, UsageError
-from podwire.emulator.map.core.scene import draw
-from podwire.emulator.map.core.snapshot import Snapshot, View
+from podwire.map.core.scene import draw
+from podwire.map.core.snapshot import Snapshot, View
 from tests.support.builders import service
 from tests.support.cluster.diagnosis import evidence_of, set_scene
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.map.core.element import Element
+    from podwire.map.core.element import Element
 
 pytestmark = pytest.mark.podwire(time="virtual", seed=1)
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.apiserver.handlers.heartbeats import renewed
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.client.heartbeats import USUAL_AFTER_FAILURE, KubeletClient
 from podwire.emulator.kube.client.resource import LEASES, NODES, Resource
 from podwire.emulator.kube.client.rest import RestClient

@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.calico.ctl.commands import find_kind
 from podwire.agents.calico.ctl.main import make_parser as calicoctl_parser
-from podwire.emulator.cli import compare, learn, overview
-from podwire.emulator.cli.components.cluster_options import given_settings
-from podwire.emulator.cli.lifecycle import demo_panes, launcher, up
-from podwire.emulator.cli.main import complete_parser, parse
-from podwire.emulator.cli.virtual_shell.commands import podwire_command
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cli import compare, learn, overview
+from podwire.cli.components.cluster_options import given_settings
+from podwire.cli.lifecycle import demo_panes, launcher, up
+from podwire.cli.main import complete_parser, parse
+from podwire.cli.virtual_shell.commands import podwire_command
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
+from podwire.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,9 +16,9 @@ from podwire.agents.flannel.core.lease import (
     parse_key,
 )
 from podwire.agents.flannel.network import Flannel
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.plan import ETCD_HOST
-from podwire.emulator.cluster.virtual.simulated import FIRST_NODE, start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.plan import ETCD_HOST
+from podwire.cluster.virtual.simulated import FIRST_NODE, start_nodes
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.stack.devices.underlay import PROXY_DELAY_S
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubelet.sandbox import Sandbox
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
+    from podwire.cluster.virtual.simulated import SimulatedNode
 
 NODES = 1000
 PODS = 110

@@ -9,17 +9,17 @@ import pytest
 import yaml
 
 from podwire.agents.controllers.namespace.loop import RECHECK_S
+from podwire.apps.learn import catalog, text, verification
+from podwire.apps.learn.exercise import describe
+from podwire.apps.learn.lesson import parse
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.fault_kinds import SUBCOMMANDS
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
-from podwire.emulator.learn import catalog, text, verification
-from podwire.emulator.learn.exercise import describe
-from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
 from tests.support.lessons import EXAMPLE, example_with, on_broken_cluster, perform
 
 if TYPE_CHECKING:
-    from podwire.emulator.learn.exercise import Exercise
+    from podwire.apps.learn.exercise import Exercise
 
 REPAIR = {"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1"}
 FAULTS: dict[str, dict[str, Any]] = {

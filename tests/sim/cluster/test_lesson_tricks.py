@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.lasting_findings import settled_findings
-from podwire.emulator.learn import catalog, text, verification
-from podwire.emulator.learn.exercise import describe
-from podwire.emulator.learn.lesson import TRICK_NAMES, parse
+from podwire.apps.learn import catalog, text, verification
+from podwire.apps.learn.exercise import describe
+from podwire.apps.learn.lesson import TRICK_NAMES, parse
+from podwire.diagnosis.lasting_findings import settled_findings
 from tests.support.lessons import EXAMPLE, example_with, on_broken_cluster, perform
 
 if TYPE_CHECKING:
-    from podwire.emulator.learn.exercise import Exercise
+    from podwire.apps.learn.exercise import Exercise
 
 WAIT = {"kubectl": "wait --for=condition=Ready pod --all"}
 REQUEST = {"goal": "x", "pod": "client", "run": "curl -fsS -m 2 http://web"}

@@ -10,16 +10,16 @@ import pytest
 
 from podwire.agents.calico.kubecontrollers import policy
 from podwire.agents.calico.node import tunnel
+from podwire.apps.learn import catalog, verification
+from podwire.apps.learn.lesson import parse
+from podwire.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.diagnosis.lasting_findings import settled_findings
-from podwire.emulator.learn import catalog, verification
-from podwire.emulator.learn.lesson import parse
 from tests.support.effort import examples
 from tests.support.lessons import example_with
 
 if TYPE_CHECKING:
-    from podwire.emulator.learn.exercise import Exercise
-    from podwire.emulator.learn.lesson import Lesson
+    from podwire.apps.learn.exercise import Exercise
+    from podwire.apps.learn.lesson import Lesson
 
 # The longest repair interval of any daemon in the lessons' clusters is Calico's resync (5 minutes).
 FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.supervisor import startup
+from podwire.cluster.supervisor.daemon import Supervisor
+from podwire.cluster.supervisor.zygote import ACCEPTS_NODES
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.supervisor import startup
-from podwire.emulator.cluster.supervisor.daemon import Supervisor
-from podwire.emulator.cluster.supervisor.zygote import ACCEPTS_NODES
 from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:

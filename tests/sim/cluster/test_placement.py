@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.client.meta import controller_of, uid_of
 from podwire.emulator.kube.client.resource import (
     DAEMONSETS,

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 import podwire
-from podwire.emulator.cluster.client.container_watch import ContainerFollower
+from podwire.cluster.client.container_watch import ContainerFollower
 
 WEB = """
 apiVersion: apps/v1

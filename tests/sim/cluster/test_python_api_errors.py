@@ -10,9 +10,9 @@ import pytest
 
 import podwire
 from podwire import Cluster, PodwireError, UsageError
-from podwire.emulator.cluster.virtual.cluster import until_ready
-from podwire.emulator.testing.plugin.marker import settings_of
+from podwire.cluster.virtual.cluster import until_ready
 from podwire.networks import simulate
+from podwire.testing.plugin.marker import settings_of
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from podwire import Cluster, SyncCluster, UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.diagnosis.core.services.images import with_pulls_merged
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.diagnosis.core.services.images import with_pulls_merged
 
 pytestmark = pytest.mark.slow
 

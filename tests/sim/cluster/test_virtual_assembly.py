@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.net.sim.world import World, simulate
 from tests.support.apiserver.extension_server import BASE, GROUP, VERSION, Wardle, server_tls
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.routing.machines import failed_machines
-from podwire.emulator.diagnosis.core.routing.sessions import failed_sessions
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.routing.machines import failed_machines
+from podwire.diagnosis.core.routing.sessions import failed_sessions
 from podwire.emulator.net.topology import Machine, Topology
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.kube.client.resource import CONFIGMAPS
-from podwire.emulator.map.core.probe.legs import path_of
+from podwire.map.core.probe.legs import path_of
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
 

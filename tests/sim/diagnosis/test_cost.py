@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.diagnosis.core import causes
-from podwire.emulator.diagnosis.core.flows.flow_plan import planned_flows
+from podwire.diagnosis.core import causes
+from podwire.diagnosis.core.flows.flow_plan import planned_flows
 from tests.sim.diagnosis.test_policies import app, policy
 from tests.sim.diagnosis.test_services import deployment, ingress
 from tests.support.builders import pod, service
@@ -19,7 +19,7 @@ from tests.support.cluster.diagnosis import evidence_of
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 # Each copy of the application has its number in place of this word.
 MARK = "xxx"

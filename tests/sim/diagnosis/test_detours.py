@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.diagnosis.core.routing.detours import relays_between
+from podwire.diagnosis.core.routing.detours import relays_between
 from tests.support.cluster.detours import line, start_ends, until_evidence
 from tests.support.cluster.diagnosis import sh
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.report.builder import sections
+from podwire.testing.report.builder import sections
 from tests.generated.diagnosis.shapes import policy
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import set_scene, sh

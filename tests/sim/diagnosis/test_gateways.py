@@ -10,9 +10,9 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.gateway.kinds import GATEWAYS
-from podwire.emulator.map.core.details import details
-from podwire.emulator.map.core.scene.inventory import inventory_of
-from podwire.emulator.map.core.snapshot import Snapshot, View
+from podwire.map.core.details import details
+from podwire.map.core.scene.inventory import inventory_of
+from podwire.map.core.snapshot import Snapshot, View
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 

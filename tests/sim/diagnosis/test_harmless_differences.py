@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.diagnosis.core import causes
+from podwire.diagnosis.core import causes
 from tests.support.builders import pod
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 

@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.cli.virtual_shell.commands import podwire_command
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cli.virtual_shell.commands import podwire_command
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.kube.changes.protocol import JOURNAL_PATH
 from podwire.emulator.kube.changes.reading import forget_changes, read_journal
 from podwire.emulator.kube.client.resource import SERVICEACCOUNTS
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
+from podwire.testing.backends.virtual import Simulated
 
 pytestmark = pytest.mark.slow
 READER = """

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.tracer import SMALL_CLUSTER
+from podwire.diagnosis.tracer import SMALL_CLUSTER
 from podwire.emulator.host.control.node import NodeClient
 from tests.support.cluster.diagnosis import set_scene
 

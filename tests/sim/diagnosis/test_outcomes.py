@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis import trials
-from podwire.emulator.diagnosis.core import causes
-from podwire.emulator.diagnosis.core.flows import flow_plan
-from podwire.emulator.diagnosis.core.flows.flow_plan import planned_flows
-from podwire.emulator.diagnosis.walker import Walker
+from podwire.diagnosis import trials
+from podwire.diagnosis.core import causes
+from podwire.diagnosis.core.flows import flow_plan
+from podwire.diagnosis.core.flows.flow_plan import planned_flows
+from podwire.diagnosis.walker import Walker
 from podwire.emulator.host.control.node import NodeClient
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
-    from podwire.emulator.diagnosis.core.model.attempt import Flow
+    from podwire.diagnosis.core.model.attempt import Flow
 
 pytestmark = pytest.mark.podwire(time="virtual", nodes=3)
 

@@ -11,7 +11,7 @@ import pytest
 
 import podwire
 from podwire.emulator.base.behavior import Behavior
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

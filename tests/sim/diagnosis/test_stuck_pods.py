@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.map.core.snapshot import View
-from podwire.emulator.testing.report.builder import sections
+from podwire.map.core.snapshot import View
+from podwire.testing.report.builder import sections
 from tests.generated.diagnosis.accounting import checked_diagnosis
 from tests.sim.map.test_live import map_of
 from tests.support.builders import pod

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.diffs.command_lines import split_remedy
+from podwire.diagnosis.core.diffs.command_lines import split_remedy
 from podwire.emulator.host.control.node import NodeClient
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_removals import STATE

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis import walker
-from podwire.emulator.diagnosis.core.model.attempt import Client, Flow
-from podwire.emulator.diagnosis.core.packets.journey import journey_of
-from podwire.emulator.diagnosis.sender import Sender
+from podwire.diagnosis import walker
+from podwire.diagnosis.core.model.attempt import Client, Flow
+from podwire.diagnosis.core.packets.journey import journey_of
+from podwire.diagnosis.sender import Sender
 from podwire.emulator.host.sockets.control import ControlClient
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.addr import join_host_port
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire import Cluster
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange, Failure
+    from podwire.diagnosis.core.model.attempt import Exchange, Failure
 
 CHANGES = 6
 ARP_TIMEOUT_S = 3

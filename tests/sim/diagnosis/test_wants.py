@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.diagnosis.core.output.report import checked
-from podwire.emulator.diagnosis.gather import gather
+from podwire.diagnosis.core.output.report import checked
+from podwire.diagnosis.gather import gather
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from podwire.cluster.launch import _check_etcd
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.launch import _check_etcd
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.core.access import NO_ACCESS
 from tests.support.etcd.simulated_etcd import serve_etcd

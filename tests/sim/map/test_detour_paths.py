@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.map.core.details import details
-from podwire.emulator.map.core.events import EventLog
-from podwire.emulator.map.core.snapshot import Snapshot
+from podwire.map.core.details import details
+from podwire.map.core.events import EventLog
+from podwire.map.core.snapshot import Snapshot
 from tests.support.cluster.detours import line
 from tests.support.cluster.diagnosis import evidence_of
 from tests.support.map_geometry import problems, shapes_of

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.diagnosis.gather import gather
-from podwire.emulator.map import trace_files
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.last_known import without_objects
-from podwire.emulator.map.core.probe.legs import path_of
-from podwire.emulator.map.core.scene import draw
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import Snapshot, View
+from podwire.diagnosis.gather import gather
+from podwire.map import trace_files
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.last_known import without_objects
+from podwire.map.core.probe.legs import path_of
+from podwire.map.core.scene import draw
+from podwire.map.core.scene.markup import markup
+from podwire.map.core.snapshot import Snapshot, View
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:

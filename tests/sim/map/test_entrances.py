@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.snapshot import FULL_SIZE
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.snapshot import FULL_SIZE
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import sh
 from tests.support.map_geometry import arrows_of, problems, shapes_of

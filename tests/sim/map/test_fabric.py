@@ -8,14 +8,14 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from podwire.emulator.map.core.details import details
-from podwire.emulator.map.core.probe.document import as_html, as_svg
-from podwire.emulator.map.core.probe.legs import path_of
-from podwire.emulator.map.core.probe.placement import tracks_of
-from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
-from podwire.emulator.map.core.traffic import Traffic
+from podwire.map.core.details import details
+from podwire.map.core.probe.document import as_html, as_svg
+from podwire.map.core.probe.legs import path_of
+from podwire.map.core.probe.placement import tracks_of
+from podwire.map.core.scene import draw, layout
+from podwire.map.core.scene.markup import markup
+from podwire.map.core.snapshot import LAYERS, Snapshot, View
+from podwire.map.core.traffic import Traffic
 from tests.support.cluster.diagnosis import evidence_of, sh
 
 if TYPE_CHECKING:

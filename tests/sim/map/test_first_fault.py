@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.report.builder import sections
+from podwire.testing.report.builder import sections
 from tests.sim.map.test_live import watching
 from tests.support.paths import ROOT
 

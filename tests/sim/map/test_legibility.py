@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.snapshot import FULL_SIZE, Size
 from tests.support.map_geometry import problems, shapes_of
 from tests.support.map_scenarios import NETWORKS, VIEW, Scenario, grown, scenarios
 from tests.support.map_sizes import LESSON_PANES

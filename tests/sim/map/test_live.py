@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 import podwire
 from podwire.agents.node.control.live import traffic
 from podwire.agents.node.control.state import inspection
-from podwire.emulator.diagnosis import lasting_findings
+from podwire.diagnosis import lasting_findings
 from podwire.emulator.kube.client import resource
-from podwire.emulator.map.core import pace
-from podwire.emulator.map.core.snapshot import View
-from podwire.emulator.map.live import LINGER_S, LiveMap
-from podwire.emulator.map.objects import WatchedObjects
 from podwire.emulator.net.sim.world import EPOCH_S
+from podwire.map.core import pace
+from podwire.map.core.snapshot import View
+from podwire.map.live import LINGER_S, LiveMap
+from podwire.map.objects import WatchedObjects
 from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs
 import pytest
 
 import podwire
-from podwire.emulator.map.source import FrameSource
+from podwire.map.source import FrameSource
 from tests.support.builders import pod
 from tests.support.protocol_view import now
 

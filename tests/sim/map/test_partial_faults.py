@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.map.core.snapshot import View
-from podwire.emulator.map.live import LINGER_S
+from podwire.map.core.snapshot import View
+from podwire.map.live import LINGER_S
 from tests.sim.diagnosis.test_routing import only_finding, repair
 from tests.sim.map.test_live import map_of, texts, watching
 from tests.support.builders import service

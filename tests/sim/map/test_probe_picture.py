@@ -13,25 +13,25 @@ from xml.etree import ElementTree as ET
 import pytest
 
 import podwire
-from podwire.emulator.diagnosis.core.causes import diagnose
-from podwire.emulator.diagnosis.core.diffs.layout import remedy_text
-from podwire.emulator.diagnosis.gather import gather
-from podwire.emulator.map import trace_files
-from podwire.emulator.map.core.probe.document import as_html, as_svg
-from podwire.emulator.map.core.probe.legs import Leg, ProbePath, Stop, path_of
-from podwire.emulator.map.core.probe.overlay import overlay_of
-from podwire.emulator.map.core.probe.report import report_of
-from podwire.emulator.map.core.scene import draw, layout
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import Snapshot, View
+from podwire.diagnosis.core.causes import diagnose
+from podwire.diagnosis.core.diffs.layout import remedy_text
+from podwire.diagnosis.gather import gather
+from podwire.map import trace_files
+from podwire.map.core.probe.document import as_html, as_svg
+from podwire.map.core.probe.legs import Leg, ProbePath, Stop, path_of
+from podwire.map.core.probe.overlay import overlay_of
+from podwire.map.core.probe.report import report_of
+from podwire.map.core.scene import draw, layout
+from podwire.map.core.scene.markup import markup
+from podwire.map.core.snapshot import Snapshot, View
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.diagnosis.trace_result import Traced
-    from podwire.emulator.map.core.scene import Box, Layout
+    from podwire.diagnosis.trace_result import Traced
+    from podwire.map.core.scene import Box, Layout
 
 HOSTILE = "</text></style><script>alert(1)</script><img src=x onerror=alert(1)>]]>&amp;\"'"
 NAMES = ("delivered", "ping", "no endpoints", "refused", "unsent", "no route", "firewall")

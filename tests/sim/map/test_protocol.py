@@ -19,10 +19,10 @@ from podwire.agents.pod_network import protocol as reports
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.control import ControlServer
-from podwire.emulator.map import protocol
-from podwire.emulator.map.core.snapshot import View
-from podwire.emulator.map.live import LiveMap
 from podwire.emulator.net.addr import format_ip
+from podwire.map import protocol
+from podwire.map.core.snapshot import View
+from podwire.map.live import LiveMap
 from tests.support.cluster.diagnosis import sh
 from tests.support.paths import ROOT
 from tests.support.protocol_view import Replay, now, stream_of, watching

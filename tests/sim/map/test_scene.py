@@ -8,9 +8,9 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from podwire.emulator.map.core.scene import draw
-from podwire.emulator.map.core.scene.markup import markup
-from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
+from podwire.map.core.scene import draw
+from podwire.map.core.scene.markup import markup
+from podwire.map.core.snapshot import LAYERS, Snapshot, View
 from tests.support.cluster.diagnosis import evidence_of, sh
 
 if TYPE_CHECKING:

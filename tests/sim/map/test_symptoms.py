@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.learn import catalog
-from podwire.emulator.learn.exercise import Exercise
-from podwire.emulator.learn.lesson import parse
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.scene import layout
-from podwire.emulator.map.live import LiveMap
+from podwire.apps.learn import catalog
+from podwire.apps.learn.exercise import Exercise
+from podwire.apps.learn.lesson import parse
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.scene import layout
+from podwire.map.live import LiveMap
+from podwire.testing.backends.virtual import Simulated
 from tests.support.cluster.diagnosis import sh
 from tests.support.map_geometry import problems
 from tests.support.map_scenarios import VIEW

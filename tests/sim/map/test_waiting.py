@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.map.core import pace
-from podwire.emulator.map.source import FrameSource
+from podwire.map.core import pace
+from podwire.map.source import FrameSource
 from tests.support.cluster.diagnosis import set_scene
 from tests.support.late_machines import LateMachines
 from tests.support.protocol_view import now

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import msgpack
 import pytest
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.client.batches import BATCH_PATH, BATCH_TYPE, BatchingClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError

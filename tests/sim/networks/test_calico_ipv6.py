@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

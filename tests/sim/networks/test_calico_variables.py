@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
+from podwire.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from tests.sim.cluster.test_system_pods import Daemon

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.map.core.details import _detours_table
+from podwire.map.core.details import _detours_table
 from tests.support.cluster.detours import start_ends, until_evidence
 from tests.support.cluster.diagnosis import evidence_of
 

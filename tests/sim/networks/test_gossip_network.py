@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.world import World, simulate
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from podwire import Cluster
     from podwire.agents.kubelet.sandbox import Sandbox
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
+    from podwire.cluster.virtual.simulated import SimulatedNode
 
 NETWORK = load_spec("network: {type: gossip}").network
 

@@ -11,7 +11,7 @@ import pytest
 from podwire import Cluster
 from podwire.emulator.base.behavior import Behavior
 from podwire.emulator.net.addr import bracketed
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 from tests.support.builders import SLEEP, pod, service
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from podwire.agents.gossip.core.events import (
 )
 from podwire.agents.gossip.core.messages import IndirectPing, Ping, Suspect, User
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.sim.world import World, simulate
 from tests.support.networks.gossip_nodes import NodeWorld
 

@@ -11,7 +11,7 @@ import pytest
 
 import podwire
 from podwire.emulator.base.behavior import behavior_of_format
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 from tests.support.cluster.diagnosis import set_scene, sh
 from tests.support.cluster.operator_manifests import installation, operator
 

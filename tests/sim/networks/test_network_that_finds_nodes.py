@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.sim.world import World, simulate
 from tests.support.networks.beacon_network import Beacon

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.sim.world import World, simulate
 

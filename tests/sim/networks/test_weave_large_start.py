@@ -12,7 +12,7 @@ import pytest
 import podwire
 from podwire.agents.weave.core.mesh.connection import Connection
 from podwire.agents.weave.core.mesh.messages import Gossip, Tag
-from podwire.emulator.cluster.supervisor.startup import AT_ONCE
+from podwire.cluster.supervisor.startup import AT_ONCE
 
 if TYPE_CHECKING:
     from pathlib import Path

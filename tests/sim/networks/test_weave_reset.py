@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from podwire.agents.weave.network import Weave
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.sim.world import World, simulate
 

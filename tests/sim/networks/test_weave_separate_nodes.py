@@ -12,7 +12,7 @@ import pytest
 
 from podwire.agents.weave.core.ipam.storage import STORE
 from podwire.agents.weave.network import Weave
-from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
+from podwire.cluster.virtual.simulated import SimulatedNode, start_nodes
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.sim.world import World, simulate
 

@@ -12,7 +12,7 @@ from podwire.agents.weave.network import Weave
 from podwire.agents.weave.node import assembly
 from podwire.agents.weave.node.known_nodes import KnownNodes
 from podwire.agents.weave.node.takeover import ORPHAN_S, Takeover
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.virtual.simulated import start_nodes
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.sim.world import World, simulate
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire import Cluster
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
+    from podwire.cluster.virtual.simulated import SimulatedNode
 
 POOL = Prefix.parse("10.32.0.0/12")
 # The name of a peer that is not a node.

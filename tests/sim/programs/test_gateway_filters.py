@@ -9,10 +9,10 @@ import aiohttp
 import pytest
 
 from podwire.emulator.kube.gateway.kinds import PROXY_NAMESPACE
-from podwire.emulator.map.core.details import details
-from podwire.emulator.map.core.scene.inventory import inventory_of
-from podwire.emulator.map.core.snapshot import Snapshot, View
 from podwire.emulator.userland.gateway import mirroring
+from podwire.map.core.details import details
+from podwire.map.core.scene.inventory import inventory_of
+from podwire.map.core.snapshot import Snapshot, View
 from tests.support.cluster.diagnosis import evidence_of, sh
 from tests.support.gateway_app import App
 from tests.support.gateways import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.compare.scenario import Pace
-from podwire.emulator.compare.variants import find
-from podwire.emulator.compare.virtual import run_in_virtual_time
+from podwire.apps.compare.scenario import Pace
+from podwire.apps.compare.variants import find
+from podwire.apps.compare.virtual import run_in_virtual_time
 
 PACE = Pace(change_s=20, death_s=20, break_s=2, idle_s=10, look_s=0.05, settle_s=2, watch_s=2)
 

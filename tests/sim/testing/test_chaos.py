@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 import podwire
-from podwire.emulator.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.core.steps import SECOND, Step
 
 
 async def hello(_: web.Request) -> web.Response:

@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from podwire import Cluster, PodwireError
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
-from podwire.emulator.testing.search import recovery
+from podwire.testing.instances.errors import ServedCodeWarning
+from podwire.testing.search import recovery
 
 pytestmark = pytest.mark.podwire(time="virtual", nodes=1, dns=False)
 

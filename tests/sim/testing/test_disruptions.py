@@ -11,7 +11,7 @@ import podwire
 from podwire.emulator.kube.apimachinery.objects import is_true, name_of
 from podwire.emulator.kube.client.meta import is_deleting, uid_of
 from podwire.emulator.kube.client.resource import NODES, PODS
-from podwire.emulator.testing.search.targets import find_targets
+from podwire.testing.search.targets import find_targets
 
 DISRUPTIONS = ["delete", "rollout", "drain"]
 virtual = pytest.mark.podwire(time="virtual", nodes=2, dns=False)

@@ -10,8 +10,8 @@ import aiohttp
 import pytest
 
 import podwire
-from podwire.emulator.testing.report import begin
-from podwire.emulator.testing.report.builder import sections
+from podwire.testing.report import begin
+from podwire.testing.report.builder import sections
 from tests.support.builders import pod
 
 TIMELINE = "recent events and fault timeline"

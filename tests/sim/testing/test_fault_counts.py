@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.cluster.faults.counts import fault_counts
+from podwire.cluster.faults.counts import fault_counts
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 import podwire
-from podwire.emulator.testing import labels
-from podwire.emulator.testing.search.core.reactor import SENDER, Guidance
-from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.testing import labels
+from podwire.testing.search.core.reactor import SENDER, Guidance
+from podwire.testing.search.plan import ChaosPlan
 
 MICROSECOND = 1e-6
 FAULTS: list[dict[str, Any]] = [

@@ -10,7 +10,7 @@ import pytest
 
 from podwire import Cluster
 from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 
 def outcome(host: str) -> int | None:

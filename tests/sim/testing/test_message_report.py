@@ -14,8 +14,8 @@ from aiohttp import web
 import podwire
 from podwire.emulator.net.addr import bracketed
 from podwire.emulator.net.stack.netns import NetNs
-from podwire.emulator.testing.report import begin
-from podwire.emulator.testing.report.builder import sections
+from podwire.testing.report import begin
+from podwire.testing.report.builder import sections
 
 MESSAGES = "messages between pods"
 TIMELINE = "recent events and fault timeline"

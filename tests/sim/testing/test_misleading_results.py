@@ -11,7 +11,7 @@ import pytest
 
 import podwire
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.emulator.testing.polling import poll_blocking
+from podwire.testing.polling import poll_blocking
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:

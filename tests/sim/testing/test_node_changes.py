@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
+from podwire.cluster.client.node_drain import DELETE_TIMEOUT_S, Removal
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.node_drain import DELETE_TIMEOUT_S, Removal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 
 import podwire
-from podwire.emulator.testing.serving import loaded_settings
+from podwire.testing.serving import loaded_settings
 
 if TYPE_CHECKING:
     from pathlib import Path

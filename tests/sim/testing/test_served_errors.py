@@ -18,7 +18,7 @@ import pytest
 from aiohttp import web
 
 import podwire
-from podwire.emulator.testing.instances.errors import COLLECTORS, ServedCodeWarning, ServedError
+from podwire.testing.instances.errors import COLLECTORS, ServedCodeWarning, ServedError
 
 if TYPE_CHECKING:
     from collections.abc import Callable

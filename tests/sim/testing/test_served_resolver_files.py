@@ -12,7 +12,7 @@ import dns.asyncresolver
 import dns.resolver
 import pytest
 
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
+from podwire.testing.instances.errors import ServedCodeWarning
 from tests.support.builders import pod
 
 if TYPE_CHECKING:

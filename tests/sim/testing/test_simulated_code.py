@@ -32,8 +32,8 @@ import podwire
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.net.sim.loop import StalledError
 from podwire.emulator.net.sim.world import EPOCH_S
-from podwire.emulator.testing import real_date_warning
-from podwire.emulator.testing.simulation import threads
+from podwire.testing import real_date_warning
+from podwire.testing.simulation import threads
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -19,7 +19,7 @@ import pytest
 
 import podwire
 from podwire import Cluster
-from podwire.emulator.testing.serving.network.socket_view import SocketView
+from podwire.testing.serving.network.socket_view import SocketView
 
 if TYPE_CHECKING:
     from collections.abc import Callable

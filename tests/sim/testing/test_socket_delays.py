@@ -12,7 +12,7 @@ import pytest
 
 from podwire import Cluster
 from podwire.emulator.base.behavior import Behavior
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 SERVER = ("server", 80)
 

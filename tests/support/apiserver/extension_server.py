@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import WSMsgType, web
 
-from podwire.emulator.cluster.state.authority import Authority
+from podwire.cluster.state.authority import Authority
 
 if TYPE_CHECKING:
     import datetime

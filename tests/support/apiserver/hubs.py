@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from yarl import URL
 
+from podwire.cluster.components.hub_relays import client_context
+from podwire.cluster.multihost.hub.api.daemon import ApiHub, ApiHubConfig
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.cluster.components.hub_relays import client_context
-from podwire.emulator.cluster.multihost.hub.api.daemon import ApiHub, ApiHubConfig
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.resources import Registry

@@ -6,10 +6,10 @@ import dataclasses
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.rbac.component_tokens import component_token
-from podwire.emulator.cluster.state.credentials import NODE
+from podwire.cluster.state.credentials import NODE
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+    from podwire.cluster.virtual.cluster import VirtualCluster
     from podwire.emulator.kube.client.config import KubeConfig
 
 

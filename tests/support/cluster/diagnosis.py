@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.gather import gather
+from podwire.diagnosis.gather import gather
 from podwire.emulator.kube.client.resource import PODS
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
     from podwire import Cluster
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 CONVERGENCE_S = 120
 

@@ -15,7 +15,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.cluster.client.status import fetch_status
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context

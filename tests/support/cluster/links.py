@@ -3,14 +3,14 @@
 import asyncio
 import contextlib
 
-from podwire.emulator.cluster.multihost.link.dialer import dial, enroll
-from podwire.emulator.cluster.multihost.link.enrollment import (
+from podwire.cluster.multihost.link.dialer import dial, enroll
+from podwire.cluster.multihost.link.enrollment import (
     make_application,
     make_first_identity,
     sign_application,
 )
-from podwire.emulator.cluster.multihost.link.identity import Identity, ensure_token, read_token
-from podwire.emulator.cluster.multihost.link.listener import listen
+from podwire.cluster.multihost.link.identity import Identity, ensure_token, read_token
+from podwire.cluster.multihost.link.listener import listen
 from tests.support.waiting import until
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
+from podwire.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
 
 CLIENT = Client("client", "node-0", "10.244.0.5", pod="client")
 SERVER_IP = "10.244.1.5"

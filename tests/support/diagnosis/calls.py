@@ -9,7 +9,7 @@ from tests.support.diagnosis.evidence import Fields, pod
 from tests.support.diagnosis.services import CLUSTER_IP, cluster_with, finding
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 SHOP, CART = pod("shop"), pod("cart", node="node-1", ip="10.244.1.5")
 EXITED = {"name": "main", "restartCount": 3, "state": {"terminated": {"exitCode": 1}}}

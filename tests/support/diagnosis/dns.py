@@ -12,7 +12,7 @@ from tests.support.diagnosis.services import about, cluster_with, slice_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
     from tests.support.diagnosis.evidence import Fields
 
 DNS_IP = "10.96.0.10"

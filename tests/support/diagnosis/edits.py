@@ -18,7 +18,7 @@ from podwire.emulator.kube.changes.records import key_of, settings_of
 from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
     from tests.support.diagnosis.evidence import Fields
 
 # The time of the first write.  Each further one follows after ``STEP_S``, and so does the present.

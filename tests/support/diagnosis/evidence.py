@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology, mac_of
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.model.finding import Depth, about_machine
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.model.finding import Depth, about_machine
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
 from podwire.emulator.net.topology import MANAGEMENT, Machine, Segment, Topology
 from tests.support.diagnosis.evidence import cluster, device, interface, node
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
     from tests.support.diagnosis.evidence import Fields
 
 

@@ -14,12 +14,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.datapath.loss import Loss, losses_of
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
+from podwire.diagnosis.core.datapath.loss import Loss, losses_of
+from podwire.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
 from tests.support.diagnosis import evidence as build
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 Fields = dict[str, Any]
 

@@ -8,7 +8,7 @@ from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.services import POD_CLIENT, header, probe, rule, step
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange
+    from podwire.diagnosis.core.model.attempt import Exchange
     from tests.support.diagnosis.evidence import Fields
 
 # The keywords of ``cluster_with`` for a network that enforces policies.

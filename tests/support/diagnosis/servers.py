@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.model.attempt import Destination
+from podwire.diagnosis.core.model.attempt import Destination
 from podwire.emulator.userland.ingress.core.rules import PREFIX
 from tests.support import gateways
 from tests.support.diagnosis.evidence import pod, service
@@ -20,8 +20,8 @@ from tests.support.diagnosis.services import (
 from tests.support.gateway_snapshots import BUILT_IN, with_address
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.attempt import Exchange
+    from podwire.diagnosis.core.model.evidence import Evidence
     from tests.support.diagnosis.evidence import Fields
 
 URL = Destination("http://shop.test/cart", "shop.test", 80, "tcp", "http", "/cart")

@@ -9,8 +9,8 @@ import json
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.model.attempt import Attempt, Client, Destination, Exchange
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.kube.client.announcements import ANNOUNCED
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Segment
@@ -19,7 +19,7 @@ from tests.support.diagnosis import evidence as build
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.net.topology import Topology
     from tests.support.diagnosis.evidence import Fields
 

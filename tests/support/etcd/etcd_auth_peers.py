@@ -7,7 +7,7 @@ import contextlib
 import datetime
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.emulator.cluster.state.authority import Authority
+from podwire.cluster.state.authority import Authority
 from podwire.etcd.client import NO_ACCESS, EtcdAccess, EtcdClient
 from tests.support.etcd.etcd_servers import (
     NO_REAL_ETCD,

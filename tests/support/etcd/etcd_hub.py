@@ -7,7 +7,7 @@ import contextlib
 import dataclasses
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.multihost.hub.etcd.server import EtcdProxy
+from podwire.cluster.multihost.hub.etcd.server import EtcdProxy
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 from tests.support.etcd.etcd_servers import free_port, role_env
 

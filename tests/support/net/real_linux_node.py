@@ -66,7 +66,7 @@ def main() -> None:
     try:
         far = start("unshare", "-n", "sleep", "60")
         shell(NEAR.format(pid=wait_for("a second namespace", lambda: namespace_of(far))))
-        cli = (sys.executable, "-m", "podwire.emulator.cli.main")
+        cli = (sys.executable, "-m", "podwire.cli.main")
         shared = ("--cluster", "real", "--etcd-endpoints", ETCD)
         urls = ("--listen-client-urls", ETCD, "--advertise-client-urls", ETCD)
         start(*cli, "etcd", "--data-dir", str(home / "etcd"), *urls)

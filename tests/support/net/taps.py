@@ -76,7 +76,7 @@ def capture_command(podwire: Podwire, *argv: str) -> list[str]:
     return [
         sys.executable,
         "-m",
-        "podwire.emulator.cli.main",
+        "podwire.cli.main",
         "capture",
         "--name",
         podwire.name,

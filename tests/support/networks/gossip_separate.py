@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Self
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.virtual.simulated import start_nodes
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.node_base.underlay_map import UnderlayEntry
-    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
+    from podwire.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.net.sim.world import World
 
 NODES = 5

@@ -49,7 +49,7 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-RECORDED: Final = ROOT / "tests/unit/userland/nginx/answers.txt"
+RECORDED: Final = ROOT / "tests/unit/emulator/userland/nginx/answers.txt"
 # The version that produced the recorded responses.
 VERSION: Final = "1.22.1"
 NGINX: Final = (

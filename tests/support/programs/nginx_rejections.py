@@ -19,7 +19,7 @@ from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.paths import ROOT
 from tests.support.programs.nginx_answers import NGINX
 
-RECORDED: Final = ROOT / "tests/unit/userland/nginx/refusals.txt"
+RECORDED: Final = ROOT / "tests/unit/emulator/userland/nginx/refusals.txt"
 _HERE: Final = " in nginx.conf:"
 _OUTSIDE: Final = {"main": "", "events": "events {\n", "http": "events { } http {\n"}
 _OUTSIDE["server"] = _OUTSIDE["http"] + "server {\n"

@@ -33,7 +33,7 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-RECORDED: Final = ROOT / "tests/unit/userland/redis/replies.txt"
+RECORDED: Final = ROOT / "tests/unit/emulator/userland/redis/replies.txt"
 # The version of which the replies are.
 VERSION: Final = "7.0.15"
 # Debian has the server in redis-tools, too, under another name; redis-server would start a service.

@@ -13,7 +13,7 @@ from typing import Final
 
 from tests.support.paths import ROOT
 
-RECORDED: Final = ROOT / "tests/unit/userland/shell/errors.txt"
+RECORDED: Final = ROOT / "tests/unit/emulator/userland/shell/errors.txt"
 SHELLS: Final = {"busybox": ("busybox", "sh"), "gnu": ("dash",)}
 NAME: Final = "x.sh"
 

@@ -11,19 +11,19 @@ import shlex
 import sys
 from typing import TYPE_CHECKING, Any
 
+from podwire.apps.learn import catalog
+from podwire.apps.learn.exercise import Exercise, describe
+from podwire.apps.learn.lesson import parse
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.go.regexp import compile_regexp
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.learn import catalog
-from podwire.emulator.learn.exercise import Exercise, describe
-from podwire.emulator.learn.lesson import parse
 from podwire.emulator.net.sim.world import simulate
-from podwire.emulator.testing.backends.virtual import Simulated
+from podwire.testing.backends.virtual import Simulated
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.testing.observed import Completed
+    from podwire.testing.observed import Completed
 
 
 class Recording(Simulated):
@@ -45,7 +45,7 @@ class Recording(Simulated):
 
     async def type(self, line: str) -> None:
         """Run a line as the page's shell would."""
-        from podwire.emulator.cli.virtual_shell.commands import run_podwire
+        from podwire.cli.virtual_shell.commands import run_podwire
 
         node = self.nodes[0]
         if line.startswith("podwire exec "):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from podwire.apps.reach.core.conditions import Condition, Side
+from podwire.apps.reach.core.ends import End, EndLocation
+from podwire.apps.reach.core.ranges import Ranges, one_port, ports, prefix, union
 from podwire.emulator.net.addr import Prefix
-from podwire.emulator.reach.core.conditions import Condition, Side
-from podwire.emulator.reach.core.ends import End, EndLocation
-from podwire.emulator.reach.core.ranges import Ranges, one_port, ports, prefix, union
 
 
 def tcp(*numbers: int) -> Ranges:

@@ -8,7 +8,7 @@ import random
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.reach.inputs.model import Document, Inputs
+from podwire.apps.reach.inputs.model import Document, Inputs
 from tests.support.reach.manifests import deployment, obj, policy
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from podwire.apps.reach.inputs.reader import read
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.reach.inputs.reader import read
 from tests.support.reach.manifests import obj
 
 PATCHES = [{"path": "patch.yaml"}]

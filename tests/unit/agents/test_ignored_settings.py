@@ -12,9 +12,9 @@ from podwire.agents.kubeproxy.configuration import read_configuration
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.node.system_pods.kube_proxy import system_pods
 from podwire.agents.node_base.core.ignored_settings import ignored_settings
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.userland.dns.core import fixed_settings as coredns
 from podwire.emulator.userland.dns.core.server import IGNORED

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents import networks
+from podwire.cli.main import main
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.guide_sections import listing
 from tests.support.other_packages import metadata_of, write_metadata
 from tests.support.paths import ROOT

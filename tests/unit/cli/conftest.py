@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.contents import PROCESSES
-from podwire.emulator.cluster.state.stored import write_record
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.contents import PROCESSES
+from podwire.cluster.state.stored import write_record
 
 if TYPE_CHECKING:
     from collections.abc import Callable

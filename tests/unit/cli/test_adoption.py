@@ -12,12 +12,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from podwire.cli.components import adoption, node
+from podwire.cli.components.adoption import Adoption
+from podwire.cli.components.cluster_options import given_settings, plan_with
+from podwire.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.cluster.state.settings_file import write_settings
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components import adoption, node
-from podwire.emulator.cli.components.adoption import Adoption
-from podwire.emulator.cli.components.cluster_options import given_settings, plan_with
-from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
-from podwire.emulator.cluster.state.settings_file import write_settings
 from podwire.emulator.host.sockets.control import ControlServer
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.cli.lifecycle.bgp_sessions import MAX_LINES, bgp_lines
+from podwire.cli.lifecycle.bgp_sessions import MAX_LINES, bgp_lines
 from podwire.emulator.host.control.wants import session
 
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.compare.results import Run, Setting, by_setting
-from podwire.emulator.compare.text import to_csv
+from podwire.apps.compare.results import Run, Setting, by_setting
+from podwire.apps.compare.text import to_csv
+from podwire.cli.main import main
 
 if TYPE_CHECKING:
     from pathlib import Path

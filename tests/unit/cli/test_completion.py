@@ -9,9 +9,9 @@ from pathlib import Path
 import argcomplete
 import pytest
 
-from podwire.emulator.cli import version
-from podwire.emulator.cli.main import complete_parser, main
-from podwire.emulator.cluster.spec.kind_origin import marker
+from podwire.cli import version
+from podwire.cli.main import complete_parser, main
+from podwire.cluster.spec.kind_origin import marker
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.cli.lifecycle.demo import Demo
-from podwire.emulator.cli.main import main
+from podwire.cli.lifecycle.demo import Demo
+from podwire.cli.main import main
 
 
 @pytest.fixture

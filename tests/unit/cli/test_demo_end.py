@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from unittest.mock import Mock
 
-from podwire.emulator.cli.lifecycle import demo_panes
-from podwire.emulator.cluster.client.outages import outage_of
-from podwire.emulator.cluster.state.start_records import RecordFiles, StartRecord, Terminal
-from podwire.emulator.cluster.state.switches import switch_of
+from podwire.cli.lifecycle import demo_panes
+from podwire.cluster.client.outages import outage_of
+from podwire.cluster.state.start_records import RecordFiles, StartRecord, Terminal
+from podwire.cluster.state.switches import switch_of
 
 
 def test_only_the_components_of_the_demo_end_with_it(tmp_path, monkeypatch) -> None:

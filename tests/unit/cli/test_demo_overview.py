@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from podwire.agents import networks
-from podwire.emulator.cli.lifecycle import demo_overview
-from podwire.emulator.cli.lifecycle.demo import Demo, DemoError
-from podwire.emulator.cli.main import main
+from podwire.cli.lifecycle import demo_overview
+from podwire.cli.lifecycle.demo import Demo, DemoError
+from podwire.cli.main import main
 from podwire.emulator.host.sockets import socket_tables
 from podwire.emulator.net.wire.messages import ProtocolMessage
 

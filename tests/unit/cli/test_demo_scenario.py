@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from podwire.agents import networks
-from podwire.emulator.cli.lifecycle import demo_scenario
-from podwire.emulator.cli.lifecycle.demo import Demo, DemoError
+from podwire.cli.lifecycle import demo_scenario
+from podwire.cli.lifecycle.demo import Demo, DemoError
 
 
 def belief(node, state, t=1.0):

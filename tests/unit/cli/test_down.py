@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.client.shutdown import begin_to_stop, stop
-from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.cli.main import main
+from podwire.cluster.client.shutdown import begin_to_stop, stop
+from podwire.cluster.state.directory import ClusterDirectory
 from podwire.emulator.host.sockets.control import Call, ControlServer
 
 if TYPE_CHECKING:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from podwire.emulator.cli.lifecycle.down import end_cluster
-from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.cli.lifecycle.down import end_cluster
+from podwire.cluster.state.directory import ClusterDirectory
 
 
 def test_an_exiting_supervisor_is_not_mistaken_for_separate_components(tmp_path, monkeypatch):

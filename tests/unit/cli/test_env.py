@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.cli.env import client_environment, without_proxy
-from podwire.emulator.cluster.state.contents import (
+from podwire.cli.env import client_environment, without_proxy
+from podwire.cluster.state.contents import (
     foreign_entry,
     own_entries,
     remove_contents,

@@ -9,10 +9,10 @@ import socket
 
 import pytest
 
-from podwire.emulator.cli.components import controlplane
-from podwire.emulator.cli.components.etcd_port import moved_endpoints, with_free_port
-from podwire.emulator.cli.components.resumption import Resumption
-from podwire.emulator.cluster.state.switches import etcd_switch, short_address
+from podwire.cli.components import controlplane
+from podwire.cli.components.etcd_port import moved_endpoints, with_free_port
+from podwire.cli.components.resumption import Resumption
+from podwire.cluster.state.switches import etcd_switch, short_address
 from podwire.emulator.host.sockets import probes
 from podwire.etcd.server import flags
 

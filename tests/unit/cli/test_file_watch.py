@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cli.components import controlplane
+from podwire.cli.components.cluster_options import given_settings
+from podwire.cli.components.file_watch import NetworkSource, WatchedFile, files_of
+from podwire.cluster.client.edits import describe_edit
+from podwire.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.cluster.state.start_records import Container, StartRecord, Terminal
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components import controlplane
-from podwire.emulator.cli.components.cluster_options import given_settings
-from podwire.emulator.cli.components.file_watch import NetworkSource, WatchedFile, files_of
-from podwire.emulator.cluster.client.edits import describe_edit
-from podwire.emulator.cluster.spec.shared_settings import DEFAULT_SETTINGS
-from podwire.emulator.cluster.state.start_records import Container, StartRecord, Terminal
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cli.main import main
+from podwire.cluster.spec.plan import preferred_range
+from podwire.cluster.state.authority import Authority
+from podwire.cluster.state.loopback_ranges import claim_free_range
 from podwire.emulator.base.tls.certificates import VALID_FOR
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.plan import preferred_range
-from podwire.emulator.cluster.state.authority import Authority
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_range
 from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from podwire.emulator.cli.components import host_identity
-from podwire.emulator.cli.components.host_identity import address_towards, host_name, node_name
+from podwire.cli.components import host_identity
+from podwire.cli.components.host_identity import address_towards, host_name, node_name
 
 
 @pytest.mark.parametrize(

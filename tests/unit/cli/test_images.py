@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 from podwire.emulator.userland.images.table import default_registry
 
 

@@ -16,17 +16,17 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from podwire.cli import kind
+from podwire.cli.kind.images import KIND_IMAGES
+from podwire.cli.lifecycle import launcher
+from podwire.cluster.spec.kind_origin import LOCAL_IMAGES, marker
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.credentials import ADMIN, Credentials
+from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.home import cluster_directory, image_directory
+from podwire.cluster.state.stored import write_record
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.tls.certificates import new_certificate
-from podwire.emulator.cli import kind
-from podwire.emulator.cli.kind.images import KIND_IMAGES
-from podwire.emulator.cli.lifecycle import launcher
-from podwire.emulator.cluster.spec.kind_origin import LOCAL_IMAGES, marker
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
-from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.home import cluster_directory, image_directory
-from podwire.emulator.cluster.state.stored import write_record
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.host.oci.store import ImageStore
@@ -302,7 +302,7 @@ def test_logs_are_exported_only_into_the_directory(tmp_path: Path) -> None:
 @pytest.fixture
 def archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An archive of myapp:latest, for an ordinary user without Docker or subordinate IDs."""
-    monkeypatch.setattr("podwire.emulator.cli.kind.images.can_be_real", lambda: True)
+    monkeypatch.setattr("podwire.cli.kind.images.can_be_real", lambda: True)
     monkeypatch.setattr("podwire.emulator.host.oci.store.has_other_users", lambda: False)
     monkeypatch.setattr("podwire.emulator.host.oci.store.container_root", int)
     monkeypatch.setattr("podwire.emulator.host.oci.engines.engines", list)

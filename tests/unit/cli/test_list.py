@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.state.contents import RECORD, ROSTER
-from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.cli.main import main
+from podwire.cluster.state.contents import RECORD, ROSTER
+from podwire.cluster.state.directory import ClusterDirectory
 
 
 def listed(capsys):

@@ -6,8 +6,8 @@ import logging
 import os
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.state.log_file import LogFile, former_log
-from podwire.emulator.cluster.state.log_lines import LogLines
+from podwire.cluster.state.log_file import LogFile, former_log
+from podwire.cluster.state.log_lines import LogLines
 
 if TYPE_CHECKING:
     from pathlib import Path

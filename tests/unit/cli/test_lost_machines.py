@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli import running_cluster
-from podwire.emulator.cluster.client import status
+from podwire.cli import running_cluster
+from podwire.cluster.client import status
 from podwire.emulator.host.sockets.control import DisconnectedError
 
 if TYPE_CHECKING:

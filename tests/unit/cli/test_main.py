@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.main import main
+from podwire.cli.main import main
 
 if TYPE_CHECKING:
     import argparse
@@ -65,7 +65,7 @@ def test_options_may_come_before_or_after_the_target(
         found.append(args.argv)
         return 0
 
-    monkeypatch.setattr(f"podwire.emulator.cli.{verb}.run", run)
+    monkeypatch.setattr(f"podwire.cli.{verb}.run", run)
     assert main([verb, *words, "--", "curl", "-s"]) == 0
     assert found == [["curl", "-s"]]
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
+from podwire.cli.lifecycle import nodes
+from podwire.cluster.client import node_drain, operator, scaling, storage_health
+from podwire.cluster.faults.stores import FileStore
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.lifecycle import nodes
-from podwire.emulator.cluster.client import node_drain, operator, scaling, storage_health
-from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import (
     CRASH,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.lifecycle.progress import Progress
+from podwire.cli.lifecycle.progress import Progress
 
 if TYPE_CHECKING:
     import pytest

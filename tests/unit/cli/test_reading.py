@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.lifecycle.up import read_file
-from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.cli.lifecycle.up import read_file
+from podwire.cluster.spec.cluster_file import load_spec
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -8,7 +8,7 @@ import termios
 
 import pytest
 
-from podwire.emulator.cli.reports import print_report
+from podwire.cli.reports import print_report
 
 LINE = "Result: the server at 10.2.0.1:80 responds"
 

@@ -12,15 +12,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from podwire.cli.components import controlplane, resumption
+from podwire.cluster.state.settings_file import read_settings
+from podwire.cluster.state.start_records import Container
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components import controlplane, resumption
-from podwire.emulator.cluster.state.settings_file import read_settings
-from podwire.emulator.cluster.state.start_records import Container
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.cluster.spec.cluster_file import ClusterSpec
 
 FILES = {
     "five": "nodes: 5",

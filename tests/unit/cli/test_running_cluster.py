@@ -10,8 +10,8 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from podwire.emulator.cli.running_cluster import RunningCluster
-from podwire.emulator.cluster.client.status import MAX_NEAR_CONNECTIONS
+from podwire.cli.running_cluster import RunningCluster
+from podwire.cluster.client.status import MAX_NEAR_CONNECTIONS
 
 if TYPE_CHECKING:
     from pathlib import Path

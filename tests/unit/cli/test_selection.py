@@ -6,13 +6,13 @@ import importlib
 
 import pytest
 
+from podwire.apps.learn.text import learn_command
+from podwire.cli.components.cluster_options import given_settings
+from podwire.cli.lifecycle.up import request_of
+from podwire.cli.main import complete_parser, main, module_of
+from podwire.cluster.spec.kind_origin import marker
+from podwire.cluster.state.contents import LESSON
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components.cluster_options import given_settings
-from podwire.emulator.cli.lifecycle.up import request_of
-from podwire.emulator.cli.main import complete_parser, main, module_of
-from podwire.emulator.cluster.spec.kind_origin import marker
-from podwire.emulator.cluster.state.contents import LESSON
-from podwire.emulator.learn.text import learn_command
 
 COMMANDS = [
     *("down", "stop", "start", "status", "kubeconfig", "env", "diagnose", "ui", "logs", "heal"),
@@ -40,7 +40,7 @@ def parsed(monkeypatch):
     def parsed(words):
         found = []
         if words[0] == "calicoctl":
-            module = importlib.import_module("podwire.emulator.cli.plugin_subcommand")
+            module = importlib.import_module("podwire.cli.plugin_subcommand")
             monkeypatch.setattr(module.PluginSubcommand, "run", lambda _, args: found.append(args))
         else:
             monkeypatch.setattr(importlib.import_module(module_of(words[0])), "run", found.append)

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cli.components.launch import in_terminal
-from podwire.emulator.cli.components.recorder import Recorder
-from podwire.emulator.cluster.client.component_probes import probe, probe_etcd
-from podwire.emulator.cluster.state.start_records import RecordFiles, remove_unused_etcd_records
-from podwire.emulator.cluster.state.switches import etcd_switch, short_address, switch_of
+from podwire.cli.components.launch import in_terminal
+from podwire.cli.components.recorder import Recorder
+from podwire.cluster.client.component_probes import probe, probe_etcd
+from podwire.cluster.state.start_records import RecordFiles, remove_unused_etcd_records
+from podwire.cluster.state.switches import etcd_switch, short_address, switch_of
 
 if TYPE_CHECKING:
     from pathlib import Path

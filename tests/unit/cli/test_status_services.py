@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.cli.lifecycle.status import _external_services
+from podwire.cli.lifecycle.status import _external_services
 from podwire.emulator.net.topology import Topology
 
 

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.cli.main import main
-from podwire.emulator.cli.overview import subcommands
-from podwire.emulator.cli.suggestions import for_unknown_subcommand
+from podwire.cli.main import main
+from podwire.cli.overview import subcommands
+from podwire.cli.suggestions import for_unknown_subcommand
 from tests.support.effort import examples
 
 DESTRUCTIVE = (

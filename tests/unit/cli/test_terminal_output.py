@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pytest
 
 from podwire.agents.node_base import underlay_map
+from podwire.cli.components.etcd_events import describe_change
+from podwire.cli.components.show_option import shown_details
+from podwire.cli.lifecycle.demo_pane_filter import pane_rows
+from podwire.cli.lifecycle.demo_pane_layout import LEGIBLE_HEIGHT, band_heights, layout
+from podwire.cli.lifecycle.demo_panes import MAX_NODES
+from podwire.cluster.supervisor.process import set_up_log
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.components.etcd_events import describe_change
-from podwire.emulator.cli.components.show_option import shown_details
-from podwire.emulator.cli.lifecycle.demo_pane_filter import pane_rows
-from podwire.emulator.cli.lifecycle.demo_pane_layout import LEGIBLE_HEIGHT, band_heights, layout
-from podwire.emulator.cli.lifecycle.demo_panes import MAX_NODES
-from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig

@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from podwire.emulator.cli import ui
-from podwire.emulator.ui import server
+from podwire.cli import ui
+from podwire.map.ui import server
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.cli.capture import wireshark_options
+from podwire.cli.capture import wireshark_options
 
 
 def test_each_emulated_and_real_port_is_named_once():

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.supervisor.laptop import plan_laptop
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.supervisor.laptop import plan_laptop
 from podwire.emulator.net.addr import format_ip
 
 

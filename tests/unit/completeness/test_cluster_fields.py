@@ -11,11 +11,11 @@ import pytest
 
 import podwire
 from podwire.agents.gossip import protocol_fields
+from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.cluster.spec.node_spec import NodeSpec
+from podwire.cluster.spec.schema import cluster_schema
+from podwire.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
-from podwire.emulator.cluster.spec.node_spec import NodeSpec
-from podwire.emulator.cluster.spec.schema import cluster_schema
-from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
 from tests.support.cluster.every_field import (
     DUAL_FILE,
     GRAPH_FILE,

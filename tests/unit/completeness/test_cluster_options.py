@@ -12,11 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire import Cluster
-from podwire.emulator.cli.lifecycle import up
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.options import FLAGS, ClusterOptions, to_flags
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.testing import cluster_lifecycle
+from podwire.cli.lifecycle import up
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.options import FLAGS, ClusterOptions, to_flags
+from podwire.cluster.spec.request import Record, Request
+from podwire.testing import cluster_lifecycle
 
 # For each option with a flag, a value other than its default.
 SAMPLES: dict[str, Any] = {

@@ -14,13 +14,13 @@ import yaml
 from jsonschema import Draft7Validator
 
 from podwire.agents import networks
+from podwire.cli.main import main
+from podwire.cluster.spec.cluster_file import API_VERSION, load_spec
+from podwire.cluster.spec.field_descriptions import DESCRIPTIONS
+from podwire.cluster.spec.schema import cluster_schema
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yaml_limits import FAST_PARSER
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.cluster_file import API_VERSION, load_spec
-from podwire.emulator.cluster.spec.field_descriptions import DESCRIPTIONS
-from podwire.emulator.cluster.spec.fields import Fields
-from podwire.emulator.cluster.spec.schema import cluster_schema
+from podwire.emulator.spec.fields import Fields
 from tests.support.other_packages import metadata_of
 from tests.support.paths import ROOT
 
@@ -204,8 +204,8 @@ def test_every_description_belongs_to_a_field() -> None:
 
 def test_every_field_that_the_source_reads_is_in_the_schema() -> None:
     """This finds a field that is read only under a condition that no sample file meets."""
-    sources = [*ROOT.glob("emulator/cluster/spec/*.py"), *ROOT.glob("agents/*/*.py")]
-    sources.remove(ROOT / "emulator/cluster/spec/schema.py")
+    sources = [*ROOT.glob("podwire/cluster/spec/*.py"), *ROOT.glob("agents/*/*.py")]
+    sources.remove(ROOT / "podwire/cluster/spec/schema.py")
     readers = [text for path in sources if "spec.fields import" in (text := path.read_text())]
     read = {
         call.args[0].value

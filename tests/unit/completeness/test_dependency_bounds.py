@@ -7,7 +7,7 @@ import tomllib
 import pytest
 from packaging.requirements import Requirement
 
-from podwire.emulator.testing.patches.table import TABLE
+from podwire.testing.patches.table import TABLE
 from tests.support.paths import ROOT
 from tools.source_rules.patches import BOUNDED, private_imports_of_libraries
 from tools.source_rules.source_file import SourceFile

@@ -11,20 +11,20 @@ import random
 import pytest
 
 from podwire import Address, Cluster, Interface, Machine, Segment, SyncCluster, Topology
+from podwire.apps.learn.text import in_cluster
+from podwire.cli.main import main
+from podwire.cli.suggestions import closest
+from podwire.cluster.faults.actions import ACTIONS
+from podwire.cluster.faults.injector import Injector
+from podwire.cluster.faults.stores import MemoryStore
 from podwire.emulator.base.fault_kinds import KINDS, SUBCOMMANDS, FaultKind, names_of
-from podwire.emulator.cli.main import main
-from podwire.emulator.cli.suggestions import closest
-from podwire.emulator.cluster.faults.actions import ACTIONS
-from podwire.emulator.cluster.faults.injector import Injector
-from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.host.control.in_process import InProcess
-from podwire.emulator.learn.text import in_cluster
-from podwire.emulator.map.core.actions import machine_actions
 from podwire.emulator.net.fault_settings import parse_setting
-from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps, read_kinds
-from podwire.emulator.testing.search.replay_file import schedule_text
-from podwire.emulator.ui.commands import action_arguments
+from podwire.map.core.actions import machine_actions
+from podwire.map.ui.commands import action_arguments
+from podwire.testing.schedule import read_timetable
+from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_steps, read_kinds
+from podwire.testing.search.replay_file import schedule_text
 
 TARGETS = Targets(
     pods=("a", "b", "c"),

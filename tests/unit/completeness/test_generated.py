@@ -17,10 +17,10 @@ from docs.tools import ROOT, cli_reference, cluster_reference, limit_reference
 from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
 from podwire.agents import networks
-from podwire.emulator.cli.main import complete_parser
-from podwire.emulator.cli.overview import subcommands
-from podwire.emulator.cluster.spec.schema import cluster_schema
-from podwire.emulator.testing.sync import DERIVED
+from podwire.cli.main import complete_parser
+from podwire.cli.overview import subcommands
+from podwire.cluster.spec.schema import cluster_schema
+from podwire.testing.sync import DERIVED
 
 pytestmark = pytest.mark.slow
 

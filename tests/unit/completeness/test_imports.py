@@ -31,9 +31,7 @@ def imported_by(code: str) -> list[str]:
 
 
 def test_help_lists_the_subcommands_of_networks_without_importing_them() -> None:
-    run = (
-        "from podwire.emulator.cli.main import main\ntry: main(['--help'])\nexcept SystemExit: pass"
-    )
+    run = "from podwire.cli.main import main\ntry: main(['--help'])\nexcept SystemExit: pass"
     done = subprocess.run([sys.executable, "-c", run], capture_output=True, text=True, check=True)
     text = " ".join(done.stdout.split())
     assert "calicoctl run calicoctl against a Calico cluster" in text
@@ -45,7 +43,7 @@ def test_help_lists_the_subcommands_of_networks_without_importing_them() -> None
 def test_a_node_imports_its_own_network_alone(name: str) -> None:
     code = f"""
         import sys
-        from podwire.emulator.cluster.spec.cluster_file import load_spec
+        from podwire.cluster.spec.cluster_file import load_spec
 
         network = load_spec("network: {name}").network
         assert not [module for module in sys.modules if "agents.{name}.node" in module]
@@ -93,7 +91,7 @@ def test_a_command_is_imported_on_first_use() -> None:
 def test_nodes_and_the_control_plane_start_without_the_code_of_rare_requests() -> None:
     code = """
         import sys
-        import podwire.emulator.cluster.components.preload
+        import podwire.cluster.components.preload
 
         theirs = ("jwt", "podwire.agents.controllers", "podwire.agents.scheduler")
         assert not [name for name in theirs if name in sys.modules]
@@ -102,7 +100,7 @@ def test_nodes_and_the_control_plane_start_without_the_code_of_rare_requests() -
             assert f"podwire.agents.{name}" not in sys.modules, name
         for name in ("nftables.statements", "sets.command", "conntrack.command"):
             assert f"podwire.emulator.net.stack.netfilter.{name}" not in sys.modules, name
-        import podwire.emulator.cluster.components.controlplane
+        import podwire.cluster.components.controlplane
 
         assert "podwire.agents.controllers" in sys.modules
         loops = [name for name in sys.modules if name.endswith(".loop") and "controllers" in name]
@@ -135,7 +133,7 @@ def test_short_commands_import_no_client_of_the_api_server() -> None:
     """That would be most of their time."""
     code = """
         import importlib, sys
-        from podwire.emulator.cli.main import module_of
+        from podwire.cli.main import module_of
 
         for verb in ("status", "env", "down", "stop", "logs", "cut", "heal", "exec"):
             importlib.import_module(module_of(verb))
@@ -148,12 +146,12 @@ def test_short_commands_import_no_model_of_the_cluster() -> None:
     """That would be a quarter of their time."""
     code = """
         import importlib, sys
-        from podwire.emulator.cli.main import module_of
+        from podwire.cli.main import module_of
 
         for verb in ("env", "kubectl", "exec", "down", "stop", "status"):
             assert "podwire.emulator.net.topology" not in sys.modules, verb
             importlib.import_module(module_of(verb))
-            assert "podwire.emulator.cluster.spec.cluster_file" not in sys.modules, verb
+            assert "podwire.cluster.spec.cluster_file" not in sys.modules, verb
             assert "ctypes" not in sys.modules, verb
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
@@ -175,7 +173,7 @@ def test_trace_and_diagnose_import_no_server_and_no_map() -> None:
 
         unneeded = (
             "aiohttp.web", "dns", "podwire.agents.controllers.config", "podwire.agents.kubelet",
-            "podwire.emulator.kube.client.informer", "podwire.emulator.map",
+            "podwire.emulator.kube.client.informer", "podwire.map",
             "podwire.emulator.net.events", "yaml",
         )
         assert not [name for name in unneeded if name in sys.modules], sys.modules.keys()
@@ -189,14 +187,14 @@ def test_trace_and_diagnose_import_no_server_and_no_map() -> None:
 def test_reach_and_the_browser_import_pictures_traces_and_explainers_on_first_use() -> None:
     code = """
         import sys
-        import podwire.emulator.cli.reach
+        import podwire.cli.reach
 
         for name in ("map", "diagnosis.prober", "diagnosis.core.causes"):
-            assert f"podwire.emulator.{name}" not in sys.modules, name
-        import podwire.emulator.browser.session
+            assert f"podwire.{name}" not in sys.modules, name
+        import podwire.apps.browser.session
 
         for name in ("map.core.scene", "diagnosis.prober", "diagnosis.core.causes"):
-            assert f"podwire.emulator.{name}" not in sys.modules, name
+            assert f"podwire.{name}" not in sys.modules, name
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
@@ -204,7 +202,7 @@ def test_reach_and_the_browser_import_pictures_traces_and_explainers_on_first_us
 def test_what_the_control_plane_and_nodes_need_is_imported_before_they_fork() -> None:
     code = """
         import sys
-        from podwire.emulator.cluster.component_table import ComponentTable
+        from podwire.cluster.component_table import ComponentTable
 
         ComponentTable._import_shared(None)
         assert "aiohttp.web" in sys.modules
@@ -218,9 +216,9 @@ def test_a_cluster_starts_without_the_journals_and_the_types_of_its_reports() ->
     """A module that starts with the cluster costs CPU time, and memory in every node."""
     code = """
         import sys
-        import podwire.emulator.cluster.supervisor.daemon
-        from podwire.emulator.cluster.components import control_plane_process, preload
-        from podwire.emulator.cluster.spec.cluster_file import load_spec
+        import podwire.cluster.supervisor.daemon
+        from podwire.cluster.components import control_plane_process, preload
+        from podwire.cluster.spec.cluster_file import load_spec
 
         preload.share_code(load_spec("").network)
         control_plane_process.import_code()

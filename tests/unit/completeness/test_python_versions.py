@@ -13,7 +13,7 @@ import podwire
 from podwire.agents.networks import NAMES
 from podwire.emulator.base import task_order
 from podwire.emulator.base.behavior import Behavior
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 from tests.support import recorded_runs
 
 IS_EAGER = sys.version_info >= (3, 12)

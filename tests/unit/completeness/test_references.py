@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 REFERENCE: Final = re.compile(r"\bdocs/([\w-]+\.md)(?:#([\w-]+))?")
 CODE_BLOCK: Final = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 HEADING: Final = re.compile(r"^#+ (.+)$", re.MULTILINE)
-DIRECTORIES: Final = ("emulator", "agents", "etcd", "chart", "examples")
+DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "chart", "examples")
 SUFFIXES: Final = (".py", ".md", ".yaml", ".tpl", ".txt", ".js")
 
 
@@ -37,7 +37,6 @@ def broken_references(text: str) -> list[str]:
 def referring_files() -> Iterator[Path]:
     yield from (ROOT / name for name in ("Makefile", "compose.yaml"))
     yield from ROOT.glob("*.md")
-    yield from ROOT.glob("podwire/*.py")
     for directory in DIRECTORIES:
         yield from (path for path in (ROOT / directory).rglob("*") if path.suffix in SUFFIXES)
 

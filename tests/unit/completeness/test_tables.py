@@ -8,8 +8,8 @@ from pathlib import Path
 
 from podwire.agents.controllers import table
 from podwire.agents.controllers.table import CONTROLLERS, load
-from podwire.emulator.learn import tricks
-from podwire.emulator.learn.lesson import TRICK_NAMES
+from podwire.apps.learn import tricks
+from podwire.apps.learn.lesson import TRICK_NAMES
 from podwire.emulator.userland.shell import commands
 from podwire.emulator.userland.shell.commands.table import COMMANDS
 from podwire.emulator.userland.shell.context import Command

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.listing import MAX_CHANGES, with_changes
-from podwire.emulator.diagnosis.core.changes.relevance import touches, touches_on
-from podwire.emulator.diagnosis.core.changes.scope import scope_of
-from podwire.emulator.diagnosis.core.journal.search import MAX_TRIALS
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
-from podwire.emulator.diagnosis.core.model.change import Change
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.output.change_lines import change_lines, fitted_change_lines
+from podwire.diagnosis.core.changes.listing import MAX_CHANGES, with_changes
+from podwire.diagnosis.core.changes.relevance import touches, touches_on
+from podwire.diagnosis.core.changes.scope import scope_of
+from podwire.diagnosis.core.journal.search import MAX_TRIALS
+from podwire.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.model.change import Change
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.output.change_lines import change_lines, fitted_change_lines
 from podwire.emulator.kube.changes.records import key_of, settings_of
 from podwire.emulator.kube.changes.undo import MAX_SINGLE_UNDOS
 from podwire.emulator.kube.client.meta import format_time

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets.causal_order import Offset, in_causal_order, unreceived
+from podwire.diagnosis.core.packets.causal_order import Offset, in_causal_order, unreceived
 from tests.support.diagnosis.bare_attempts import header, step
 
 NICS = {"eth0"}

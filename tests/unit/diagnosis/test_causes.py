@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from podwire import Depth, Finding, Subject
+from podwire.diagnosis.core import causes, reasons
+from podwire.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.obstacles.attribution import root_of, with_session_fault
 from podwire.emulator.base.commands import suggesting_for
-from podwire.emulator.diagnosis.core import causes, reasons
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.obstacles.attribution import root_of, with_session_fault
 from podwire.emulator.host.control.reasons import Question, Reason
 from tests.support.diagnosis.bare_attempts import CLIENT, SERVER_IP, attempt, exchange, header, step
 from tests.support.diagnosis.evidence import (
@@ -197,7 +197,7 @@ def test_an_unanswered_lookup_is_explained_in_the_ip_version_of_its_server(
 def test_only_a_routed_cluster_asks_the_explainer_of_the_fabric(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    from podwire.emulator.diagnosis.core.explainers import fabric_losses
+    from podwire.diagnosis.core.explainers import fabric_losses
 
     monkeypatch.setattr(fabric_losses, "explain_in_fabric", lambda _, fabric: finding(Depth.LINK))
     network = routed_topology(["node-0 tor", "node-1 tor"])

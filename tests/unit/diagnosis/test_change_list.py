@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from podwire.cli.changes import earliest_time
+from podwire.diagnosis.core.journal import change_list
+from podwire.diagnosis.core.journal.change_list import ChangeList, ClockReading, Name
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.changes import earliest_time
-from podwire.emulator.diagnosis.core.journal import change_list
-from podwire.emulator.diagnosis.core.journal.change_list import ChangeList, ClockReading, Name
 from podwire.emulator.host.control.node_changes import NodeChange
 from podwire.emulator.kube.changes.records import ObjectChange
 from podwire.emulator.kube.changes.recreation import with_recreatable_objects

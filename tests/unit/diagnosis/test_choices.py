@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets.exchanges import Probed
-from podwire.emulator.diagnosis.core.probes.choices import (
+from podwire.diagnosis.core.packets.exchanges import Probed
+from podwire.diagnosis.core.probes.choices import (
     CONFIRMATIONS,
     LOSS_PROBES,
     MIN_ROUND,

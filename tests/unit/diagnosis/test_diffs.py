@@ -6,12 +6,12 @@ import json
 
 import pytest
 
+from podwire.diagnosis.core.diffs.layout import remedy_lines
+from podwire.diagnosis.core.diffs.remedies import with_full_remedy
+from podwire.diagnosis.core.diffs.rendering import MAX_LINE_CHARACTERS, MAX_LINES
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.diffs.layout import remedy_lines
-from podwire.emulator.diagnosis.core.diffs.remedies import with_full_remedy
-from podwire.emulator.diagnosis.core.diffs.rendering import MAX_LINE_CHARACTERS, MAX_LINES
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 
 LINES = [f"    line {number}" for number in range(30)]
 PADDING = {"note": "x" * 90}

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model import families
-from podwire.emulator.diagnosis.core.model.evidence import Evidence, has_lost_sandbox
+from podwire.diagnosis.core.model import families
+from podwire.diagnosis.core.model.evidence import Evidence, has_lost_sandbox
 from podwire.emulator.net.topology import Address
 from tests.support.diagnosis.evidence import (
     cluster,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets.exchanges import (
+from podwire.diagnosis.core.packets.exchanges import (
     Probed,
     arrival,
     interrupted,

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.obstacles.fabric import Crossing, Fabric
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles, survey
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.obstacles.fabric import Crossing, Fabric
+from podwire.diagnosis.core.obstacles.survey import obstacles, survey
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.topology import Machine
 from tests.support.diagnosis.evidence import cluster, route, session

@@ -6,26 +6,26 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import Mock
 
-from podwire.emulator.diagnosis.core.calls.dependencies import (
+from podwire.diagnosis.core.calls.dependencies import (
     Explanation,
     Link,
     explanation_of,
     symptom_of,
     why_unfollowed,
 )
-from podwire.emulator.diagnosis.core.calls.lasting_calls import call_notes, lasting_calls
-from podwire.emulator.diagnosis.core.calls.necessity import calls_of_probes, is_needed
-from podwire.emulator.diagnosis.core.model.finding import Depth, Removal, removing
+from podwire.diagnosis.core.calls.lasting_calls import call_notes, lasting_calls
+from podwire.diagnosis.core.calls.necessity import calls_of_probes, is_needed
+from podwire.diagnosis.core.model.finding import Depth, Removal, removing
 from podwire.emulator.host.control.node_changes import Deletion
-from podwire.emulator.map.core.effects import pointing_to_cause
-from podwire.emulator.map.core.keys import finding_identity
-from podwire.emulator.map.outcomes import WatchedOutcomes
+from podwire.map.core.effects import pointing_to_cause
+from podwire.map.core.keys import finding_identity
+from podwire.map.outcomes import WatchedOutcomes
 from tests.support.diagnosis.calls import CART, CRASHED, EXITED, NO_DB, SHOP, calling, lookup
 from tests.support.diagnosis.evidence import Fields, listener, pod, service
 from tests.support.diagnosis.services import cluster_with, event, finding
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 
 def test_only_repeated_calls_last_and_each_target_has_its_turn() -> None:

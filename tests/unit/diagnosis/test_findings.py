@@ -9,11 +9,11 @@ import pickle
 import pytest
 
 from podwire import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import causing
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.obstacles.attribution import root_of
-from podwire.emulator.diagnosis.core.output.report import finding_as_json
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import causing
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.obstacles.attribution import root_of
+from podwire.diagnosis.core.output.report import finding_as_json
 
 NODE = Subject("Machine", "node-1")
 

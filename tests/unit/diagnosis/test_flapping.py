@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.node.core.probe_periods import ProbePeriods
-from podwire.emulator.base.lapses import Lapses
-from podwire.emulator.diagnosis.core.history.flapping import with_flaps
-from podwire.emulator.diagnosis.core.history.losses import losses_of
-from podwire.emulator.diagnosis.core.history.periods import (
+from podwire.diagnosis.core.history.flapping import with_flaps
+from podwire.diagnosis.core.history.losses import losses_of
+from podwire.diagnosis.core.history.periods import (
     Period,
     how_often,
     is_flapping,
     merged,
     time_span,
 )
-from podwire.emulator.diagnosis.core.history.repeated_changes import (
+from podwire.diagnosis.core.history.repeated_changes import (
     by_thing,
     repeated_changes,
     undone_change,
 )
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.emulator.base.lapses import Lapses
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core.history.flapping import lapses_behind, with_flaps
-from podwire.emulator.diagnosis.core.history.losses import losses_of
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Subject, about_machine
-from podwire.emulator.diagnosis.core.routing.deviations import sentence
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.history.flapping import lapses_behind, with_flaps
+from podwire.diagnosis.core.history.losses import losses_of
+from podwire.diagnosis.core.model.finding import Depth, Finding, Subject, about_machine
+from podwire.diagnosis.core.routing.deviations import sentence
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.histories import command, dropped_flow, effect, history, job, lapse
 from tests.support.diagnosis.journal import NOW, journal

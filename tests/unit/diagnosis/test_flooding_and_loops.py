@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.output.abridging import fitted, fitted_notes
-from podwire.emulator.diagnosis.core.output.repetitions import machines_text
-from podwire.emulator.diagnosis.core.packets.flooding import without_copies
-from podwire.emulator.diagnosis.core.packets.journey import journey_of
+from podwire.diagnosis.core.output.abridging import fitted, fitted_notes
+from podwire.diagnosis.core.output.repetitions import machines_text
+from podwire.diagnosis.core.packets.flooding import without_copies
+from podwire.diagnosis.core.packets.journey import journey_of
 from tests.support.diagnosis.bare_attempts import exchange, header, step
 
 

@@ -6,8 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.flows.flow_cover import ATTEMPTS, Cover, aspects
-from podwire.emulator.diagnosis.core.model.attempt import Flow
+from podwire.diagnosis.core.flows.flow_cover import ATTEMPTS, Cover, aspects
+from podwire.diagnosis.core.model.attempt import Flow
 
 FLOW = Flow("node-0", "a", "b", 80, "tcp")
 INPUTS = {"flow": FLOW, "near": (1, 2), "far": (3, 4), "transit": {"a": 5, "b": 6, "c": 5, "d": 6}}

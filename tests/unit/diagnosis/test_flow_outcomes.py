@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core import causes
-from podwire.emulator.diagnosis.core.flows import outcomes
-from podwire.emulator.diagnosis.core.model.attempt import (
+from podwire.diagnosis.core import causes
+from podwire.diagnosis.core.flows import outcomes
+from podwire.diagnosis.core.model.attempt import (
     Attempt,
     Client,
     Destination,
     Failure,
     Flow,
 )
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.packets import (
     CLIENT,

@@ -7,9 +7,9 @@ from itertools import product
 
 import pytest
 
-from podwire.emulator.diagnosis.core.flows import flow_plan
-from podwire.emulator.diagnosis.core.flows.flow_plan import planned_flows
-from podwire.emulator.diagnosis.core.model.attempt import Flow
+from podwire.diagnosis.core.flows import flow_plan
+from podwire.diagnosis.core.flows.flow_plan import planned_flows
+from podwire.diagnosis.core.model.attempt import Flow
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Segment
 from tests.support.diagnosis import evidence as build

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets import journey
-from podwire.emulator.diagnosis.core.packets.journey import Journey, journey_of, relays_of
+from podwire.diagnosis.core.packets import journey
+from podwire.diagnosis.core.packets.journey import Journey, journey_of, relays_of
 from tests.support.diagnosis.packets import (
     NODE_0,
     NODE_1,

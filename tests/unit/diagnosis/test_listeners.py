@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from podwire import FindingKind
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.services.listeners import why_closed
-from podwire.emulator.diagnosis.core.services.sockets import is_closed
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.services.listeners import why_closed
+from podwire.diagnosis.core.services.sockets import is_closed
 
 IPV4, IPV6 = "10.2.0.5", "fd00::5"
 

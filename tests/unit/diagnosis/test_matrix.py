@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.probes.matrix import (
+from podwire.diagnosis.core.probes.matrix import (
     Column,
     Matrix,
     columns,

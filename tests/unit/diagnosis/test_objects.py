@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.views import objects, selectors
-from podwire.emulator.diagnosis.core.views.objects import Endpoint
+from podwire.diagnosis.core.views import objects, selectors
+from podwire.diagnosis.core.views.objects import Endpoint
 from podwire.emulator.kube.apimachinery.objects import name_of
 from tests.support.diagnosis.evidence import (
     api_object,

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import (
+from podwire.diagnosis.core.model.obstacle import (
     Breaks,
     Obstacle,
     listed,
@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.model.obstacle import (
     reported,
     sides,
 )
-from podwire.emulator.diagnosis.core.obstacles import survey
+from podwire.diagnosis.core.obstacles import survey
 from tests.support.diagnosis.evidence import (
     cluster,
     daemon_fault,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets import earlier_releases
+from podwire.diagnosis.core.packets import earlier_releases
 from tests.support.diagnosis.bare_attempts import step
 
 NO_FACTS = {"origin": "", "note": "", "link_mtu": 0, "floods": False, "rule": None}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Client
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, Subject
-from podwire.emulator.diagnosis.core.views.places import (
+from podwire.diagnosis.core.model.attempt import Client
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, Subject
+from podwire.diagnosis.core.views.places import (
     is_router,
     machine_with,
     place_at,

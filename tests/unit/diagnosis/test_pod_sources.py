@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.views.pod_sources import workload_of
+from podwire.diagnosis.core.views.pod_sources import workload_of
 from tests.support.diagnosis import evidence as build
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes import proofs, servers
-from podwire.emulator.diagnosis.core.journal.search import search
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Subject
+from podwire.diagnosis.core.changes import proofs, servers
+from podwire.diagnosis.core.journal.search import search
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import Depth, Finding, Subject
 from podwire.emulator.kube.client.meta import format_time
 from tests.support.diagnosis import services
 from tests.support.diagnosis.journal import NOW, journal

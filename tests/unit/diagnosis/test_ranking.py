@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 
 from podwire import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core import causes
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.obstacle import sides
-from podwire.emulator.diagnosis.core.output import report
+from podwire.diagnosis.core import causes
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.obstacle import sides
+from podwire.diagnosis.core.output import report
 
 NODE = Subject("Machine", "node-1")
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.history.losses import (
+from podwire.diagnosis.core.history.losses import (
     MAX_FLOWS,
     connections_of,
     flows_of_clients,
     losses_of,
     why_dropped,
 )
-from podwire.emulator.diagnosis.core.history.recent_outages import with_outages
-from podwire.emulator.diagnosis.core.model.attempt import Destination, Flow
-from podwire.emulator.diagnosis.core.model.finding import Depth, about_machine
+from podwire.diagnosis.core.history.recent_outages import with_outages
+from podwire.diagnosis.core.model.attempt import Destination, Flow
+from podwire.diagnosis.core.model.finding import Depth, about_machine
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.histories import command, dropped_flow, effect, history, job, lapse
 from tests.support.diagnosis.packets import (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from podwire.diagnosis.core.diffs.layout import remedy_parts, remedy_text
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.diffs.layout import remedy_parts, remedy_text
 
 SHOWN = {
     "Restore the link: podwire heal a b": "podwire heal a b\nRestore the link.",

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.diagnosis.core.flows.removal_trials import flows_to_try, objection
-from podwire.emulator.diagnosis.core.model.attempt import Effect, Flow
-from podwire.emulator.diagnosis.core.model.finding import Removal
+from podwire.diagnosis.core.flows.removal_trials import flows_to_try, objection
+from podwire.diagnosis.core.model.attempt import Effect, Flow
+from podwire.diagnosis.core.model.finding import Removal
 from podwire.emulator.host.control.node_changes import Deletion
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.packets import CLIENT_IP, NODE_0_IP, NODE_1_IP, WEB_IP, scene
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 GOAL = Flow("node-0", CLIENT_IP, WEB_IP, 80, "tcp")
 OTHER = Flow("node-0", NODE_0_IP, WEB_IP, 80, "tcp")

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from podwire import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import as_clause, causing, with_effect
-from podwire.emulator.diagnosis.core.output import report
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import as_clause, causing, with_effect
+from podwire.diagnosis.core.output import report
 from tests.support.diagnosis.evidence import api_object, cluster, node, pod, service
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from podwire.emulator.diagnosis.core.calls.dependencies import Explanation, of_same_pods
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.calls.dependencies import Explanation, of_same_pods
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 
 
 def finding(kind: FindingKind, name: str = "web", of: str = "Pod") -> Finding:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls import server_calls
-from podwire.emulator.diagnosis.core.calls.server_calls import suspects_of, triggered
+from podwire.diagnosis.core.calls import server_calls
+from podwire.diagnosis.core.calls.server_calls import suspects_of, triggered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Client, Destination, Lookup
-from podwire.emulator.diagnosis.core.output.path import short_path
+from podwire.diagnosis.core.model.attempt import Client, Destination, Lookup
+from podwire.diagnosis.core.output.path import short_path
 from podwire.emulator.kube.gateway.tracing import Decision
 from tests.support.diagnosis.evidence import route
 from tests.support.diagnosis.packets import (

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core.causes import explain
-from podwire.emulator.diagnosis.core.model.attempt import Destination, Lookup
-from podwire.emulator.diagnosis.core.model.finding import Depth, causing
-from podwire.emulator.diagnosis.core.output.explained import explained_exchange
-from podwire.emulator.diagnosis.core.output.loops import with_folded_loops
-from podwire.emulator.diagnosis.core.output.path import short_path, shown_exchange
+from podwire.diagnosis.core.causes import explain
+from podwire.diagnosis.core.model.attempt import Destination, Lookup
+from podwire.diagnosis.core.model.finding import Depth, causing
+from podwire.diagnosis.core.output.explained import explained_exchange
+from podwire.diagnosis.core.output.loops import with_folded_loops
+from podwire.diagnosis.core.output.path import short_path, shown_exchange
 from tests.support.diagnosis.packets import (
     NODE_0,
     NODE_1,

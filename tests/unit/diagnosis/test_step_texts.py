@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.packets.step_texts import (
+from podwire.diagnosis.core.packets.step_texts import (
     duration,
     route_text,
     rule_text,

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.diagnosis.core.output import report
-from podwire.emulator.diagnosis.core.services.checks import check
-from podwire.emulator.diagnosis.core.services.pods import why_not_ready
-from podwire.emulator.diagnosis.core.stuck_pods import stuck_pod_notes
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.output import report
+from podwire.diagnosis.core.services.checks import check
+from podwire.diagnosis.core.services.pods import why_not_ready
+from podwire.diagnosis.core.stuck_pods import stuck_pod_notes
 from podwire.emulator.kube.client.meta import format_time
 from tests.support.diagnosis.evidence import Fields, api_object, pod, service
 from tests.support.diagnosis.services import cluster_with, event
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 NOW = 1_800_000_000.0
 UNREADY = "Pod web has been unready for over 20 s: "

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from podwire import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.explainers.symptoms import describe
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
-from podwire.emulator.diagnosis.core.probes.suspects import suspects, unanswered_path
+from podwire.diagnosis.core.explainers.symptoms import describe
+from podwire.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.probes.suspects import suspects, unanswered_path
 from tests.support.diagnosis.bare_attempts import CLIENT, SERVER_IP, attempt, exchange, step
 from tests.support.diagnosis.evidence import cluster, node, node_ip, pod, service, session
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.diagnosis.core.probes.target_syntax import (
+from podwire.diagnosis.core.probes.target_syntax import (
     parse_url,
     routing_kind_of,
     split_port,
 )
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.resource import INGRESSES
 from podwire.emulator.kube.gateway.kinds import ROUTES
 

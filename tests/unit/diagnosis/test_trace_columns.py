@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.diagnosis.trace_result import _lines
+from podwire.diagnosis.trace_result import _lines
 
 
 def test_a_long_pod_name_widens_the_column_of_all_lines():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.diagnosis.trace_result import Traced
+from podwire.diagnosis.trace_result import Traced
 from tests.support.diagnosis.packets import attempt
 
 

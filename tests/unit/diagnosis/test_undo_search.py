@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.journal.reads import differs_where_read, watched
-from podwire.emulator.diagnosis.core.journal.search import MAX_TRIALS, search
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.journal.reads import differs_where_read, watched
+from podwire.diagnosis.core.journal.search import MAX_TRIALS, search
+from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.kube.changes.records import key_of
 
 TODAY = {"a": 1, "ports": [{"port": 80}]}

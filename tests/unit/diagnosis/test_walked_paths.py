@@ -6,14 +6,14 @@ from itertools import product
 
 import pytest
 
-from podwire.emulator.diagnosis.core.flows import walked_paths
-from podwire.emulator.diagnosis.core.flows.walked_paths import (
+from podwire.diagnosis.core.flows import walked_paths
+from podwire.diagnosis.core.flows.walked_paths import (
     MAX_PATHS,
     Path,
     failures_of,
     worth_recording,
 )
-from podwire.emulator.diagnosis.core.model.attempt import Failure, Flow
+from podwire.diagnosis.core.model.attempt import Failure, Flow
 from podwire.emulator.host.control.walks import (
     CONNECT,
     FROM_CLIENT,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.output.wrapping import wrap_report
+from podwire.diagnosis.core.output.wrapping import wrap_report
 
 
 @pytest.mark.parametrize(

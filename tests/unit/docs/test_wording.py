@@ -53,7 +53,7 @@ def test_longer_words_identifiers_and_allowed_lines_pass(text: str) -> None:
 
 
 def test_only_messages_are_checked_in_internal_modules() -> None:
-    assert found("emulator/cli/a.py", MODULE) == [(11, "processor time")]
+    assert found("podwire/cli/a.py", MODULE) == [(11, "processor time")]
 
 
 def test_a_phrase_split_over_two_literals_is_found_without_other_findings() -> None:
@@ -63,7 +63,7 @@ def test_a_phrase_split_over_two_literals_is_found_without_other_findings() -> N
 
 
 def test_public_docstrings_are_checked_in_the_public_api() -> None:
-    assert found("emulator/testing/sync.py", MODULE) == [
+    assert found("podwire/testing/sync.py", MODULE) == [
         (1, "crowd"),
         (8, "anew"),
         (11, "processor time"),

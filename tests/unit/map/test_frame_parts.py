@@ -7,14 +7,8 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, Subject
-from podwire.emulator.map.core import pace
-from podwire.emulator.map.core.events import MAX_ALIKE, EventLog
-from podwire.emulator.map.core.frame import Observation, frame_of
-from podwire.emulator.map.core.query import parse_view
-from podwire.emulator.map.core.scene import rows
-from podwire.emulator.map.core.snapshot import Snapshot, View
+from podwire.diagnosis.core.model.evidence import Evidence
+from podwire.diagnosis.core.model.finding import Depth, Finding, Subject
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import LinkFault, machines
 from podwire.emulator.net.topology import (
@@ -26,6 +20,12 @@ from podwire.emulator.net.topology import (
     Topology,
     mac_of,
 )
+from podwire.map.core import pace
+from podwire.map.core.events import MAX_ALIKE, EventLog
+from podwire.map.core.frame import Observation, frame_of
+from podwire.map.core.query import parse_view
+from podwire.map.core.scene import rows
+from podwire.map.core.snapshot import Snapshot, View
 
 
 def snapshot_of(count: int, state: str = "running", **more) -> Snapshot:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.map.core.element import Element, element
-from podwire.emulator.map.core.scene.geometry import Box
-from podwire.emulator.map.core.scene.shapes import path, pill, rect, text
+from podwire.map.core.element import Element, element
+from podwire.map.core.scene.geometry import Box
+from podwire.map.core.scene.shapes import path, pill, rect, text
 from tests.support.map_geometry import problems
 
 

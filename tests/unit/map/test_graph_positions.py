@@ -8,8 +8,8 @@ import random
 
 import pytest
 
-from podwire.emulator.map.core.scene.graph.positions import positions
 from podwire.emulator.net.graphs.shapes import SHAPES, build
+from podwire.map.core.scene.graph.positions import positions
 
 
 @pytest.mark.parametrize("nodes", [3, 9])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.map.core.lateness import (
+from podwire.map.core.lateness import (
     CATCH_UP_S,
     FIRST_RESPONSE_EXTRA_S,
     Delay,

@@ -11,13 +11,13 @@ from podwire.agents.gossip.core.membership import PORT as GOSSIP_PORT
 from podwire.agents.gossip.core.messages import Ping, Suspect, emit_message
 from podwire.agents.message_parsers import cluster_parsers
 from podwire.agents.weave.core.mesh.sleeve import HEARTBEAT_SIZE
-from podwire.emulator.map.core.packets import listing, retransmissions
-from podwire.emulator.map.core.packets.neighbors import Neighbors, Sockets
-from podwire.emulator.map.core.packets.points import CapturePoint
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.topology import Address, Interface, Machine, Topology, mac_of
 from podwire.emulator.net.wire import ethernet, ipip, ipv4, pcapng, sleeve, tcp, udp
 from podwire.emulator.net.wire.messages import MessageParser, ProtocolMessage
+from podwire.map.core.packets import listing, retransmissions
+from podwire.map.core.packets.neighbors import Neighbors, Sockets
+from podwire.map.core.packets.points import CapturePoint
 
 A, B, SERVER = (parse_ip(f"172.17.4.{host}") for host in (1, 2, 3))
 TOPOLOGY = Topology(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.map.core.query import parse_view
-from podwire.emulator.map.core.snapshot import FULL_SIZE, Size
+from podwire.map.core.query import parse_view
+from podwire.map.core.snapshot import FULL_SIZE, Size
 
 
 def test_the_size_is_at_most_the_full_one() -> None:

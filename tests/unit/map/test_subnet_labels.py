@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.map.core.scene.machine_cards import subnets_label
+from podwire.map.core.scene.machine_cards import subnets_label
 
 
 @pytest.mark.parametrize(

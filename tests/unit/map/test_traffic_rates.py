@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.model.evidence import Evidence
-from podwire.emulator.map.core.traffic import Traffic
+from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.net.topology import Address, Interface, Machine, Topology
+from podwire.map.core.traffic import Traffic
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Conversation

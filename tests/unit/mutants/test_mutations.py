@@ -81,7 +81,7 @@ def test_a_package_is_python_source_with_a_relative_or_an_absolute_path(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(request.config.rootpath)
-    file = "emulator/reach/core/ranges.py"
+    file = "podwire/apps/reach/core/ranges.py"
     mutants = scope.package_mutants(str(request.config.rootpath / file))
     assert {mutant.path for mutant in mutants} == {file}
     for package in ("README.md", "tools/mutants", "emulator/missing"):
@@ -94,6 +94,6 @@ def test_a_package_without_a_directory_of_tests_gets_those_of_its_parent(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(request.config.rootpath)
-    tests = scope.tests_of(["emulator/reach/blueprint/plan.py"])
-    assert "tests/unit/reach/test_blueprint_plan.py" in tests
+    tests = scope.tests_of(["podwire/apps/reach/blueprint/plan.py"])
+    assert "tests/unit/apps/reach/test_blueprint_plan.py" in tests
     assert not [test for test in tests if test.startswith("tests/unit/etcd")]

@@ -72,7 +72,7 @@ def test_a_closely_related_fast_test_runs_too() -> None:
         ("agents/bird/speaker.py", "", "importer"),
         ("agents/weave/router.py", "", "weave_peers"),
         ("podwire/options.py", '+addini("podwire_replay_dir")', "plugin"),
-        ("emulator/cli/exec.py", '-fail("no such pod")', "errors"),
+        ("podwire/cli/exec.py", '-fail("no such pod")', "errors"),
         ("docs/racks.md", "", "guides"),
         ("examples/hello.yaml", "", "waiter"),
         ("tests/support/low.py", "", "waiter"),

@@ -44,15 +44,15 @@ EXAMPLES = {
         "parent.warn(pytest.PytestWarning('a'))",
         "config.issue_config_time_warning(warning, 2)",
     ],
-    "emulator/testing/blocks.py": ["show_warning(a, b, raisable=Raisable.UNUSED_BLOCK)"],
+    "podwire/testing/blocks.py": ["show_warning(a, b, raisable=Raisable.UNUSED_BLOCK)"],
     "emulator/base/eras.py": ["name = '2017'"],
-    "emulator/cli/exec.py": [
+    "podwire/cli/exec.py": [
         "from podwire.emulator.base.eras import COREOS_2017",
         "eras.find_era(name)",
         "spec.era.name != name",
     ],
     "agents/calico/a.py": ["name == 'calico'"],
-    "emulator/cli/a.py": [
+    "podwire/cli/a.py": [
         "f'kubectl delete pod {name}'",
         "suggest('machines add')",
         "print('run podwire machines')",
@@ -65,7 +65,7 @@ EXAMPLES = {
     ("allowed", "code"), [(path, code) for path, codes in EXAMPLES.items() for code in codes]
 )
 def test_code_is_reported_except_where_it_belongs(allowed: str, code: str) -> None:
-    assert len(violations(SourceFile("emulator/diagnosis/a.py", code))) == 1
+    assert len(violations(SourceFile("podwire/diagnosis/a.py", code))) == 1
     assert violations(SourceFile(allowed, code)) == []
 
 

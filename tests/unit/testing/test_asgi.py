@@ -9,10 +9,10 @@ import pytest
 from aiohttp import web
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.serving.asgi import asgi_application
+from podwire.testing.serving.asgi import asgi_application
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.serving.programs import AsgiApp
+    from podwire.testing.serving.programs import AsgiApp
 
 
 def refusing(ended: asyncio.Event) -> AsgiApp:

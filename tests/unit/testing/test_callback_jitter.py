@@ -7,11 +7,11 @@ import contextlib
 
 import pytest
 
-from podwire.emulator.testing.search.core.guide import JITTERS_US
-from podwire.emulator.testing.search.plan import ChaosPlan
-from podwire.emulator.testing.search.replay_file import read_replay
-from podwire.emulator.testing.search.reproduction import run_of
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.search.core.guide import JITTERS_US
+from podwire.testing.search.plan import ChaosPlan
+from podwire.testing.search.replay_file import read_replay
+from podwire.testing.search.reproduction import run_of
+from podwire.testing.simulation.simulation import Simulation
 
 
 @pytest.fixture(scope="module")

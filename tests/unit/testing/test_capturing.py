@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.net.wire import ip, pcapng
-from podwire.emulator.testing.captures import capture
+from podwire.testing.captures import capture
 from tests.support.net import bgp_samples
 from tests.support.net.tunnel_samples import NODES, TUNNELS
 

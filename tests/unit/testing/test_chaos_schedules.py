@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps
-from podwire.emulator.testing.search.core.shrinker import shrink
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
-from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_steps
+from podwire.testing.search.core.shrinker import shrink
+from podwire.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.snapshots import DirectorySnapshot
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing import cluster_pool
-from podwire.emulator.testing.cluster_pool import ClusterPool
+from podwire.testing import cluster_pool
+from podwire.testing.cluster_pool import ClusterPool
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -22,14 +22,14 @@ from unittest.mock import ANY
 import anyio
 import pytest
 
-from podwire.emulator.testing.instances import remains as remains_module
-from podwire.emulator.testing.instances.holdings import Holdings
-from podwire.emulator.testing.instances.instance import Instance
-from podwire.emulator.testing.instances.remains import Remains
-from podwire.emulator.testing.serving import crash, stragglers
-from podwire.emulator.testing.serving.crash_hooks import prepared_for_crashes
-from podwire.emulator.testing.serving.threads import threads_in_pods
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.instances import remains as remains_module
+from podwire.testing.instances.holdings import Holdings
+from podwire.testing.instances.instance import Instance
+from podwire.testing.instances.remains import Remains
+from podwire.testing.serving import crash, stragglers
+from podwire.testing.serving.crash_hooks import prepared_for_crashes
+from podwire.testing.serving.threads import threads_in_pods
+from podwire.testing.simulation.simulation import Simulation
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ import pytest
 import time_machine
 
 import podwire
-from podwire.emulator.testing.event_loop import running_loop
+from podwire.testing.event_loop import running_loop
 
 MAY = datetime.datetime(2030, 5, 5, 12, tzinfo=datetime.UTC)
 MAY_S = MAY.timestamp()

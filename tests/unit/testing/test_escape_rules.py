@@ -12,9 +12,9 @@ import pytest
 
 from podwire.emulator.base.cpython.native_calls import Call
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.serving.network import entrances, native_code, options
-from podwire.emulator.testing.serving.network.native_code import describe_escape
-from podwire.emulator.testing.serving.network.pod import source_address
+from podwire.testing.serving.network import entrances, native_code, options
+from podwire.testing.serving.network.native_code import describe_escape
+from podwire.testing.serving.network.pod import source_address
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 import podwire
-from podwire.emulator.cluster.spec.cluster_file import parse_cluster_file
-from podwire.emulator.testing.given_file import GivenFile
-from podwire.emulator.testing.plugin.marker import settings_of
+from podwire.cluster.spec.cluster_file import parse_cluster_file
+from podwire.testing.given_file import GivenFile
+from podwire.testing.plugin.marker import settings_of
 
 
 def test_values_keep_their_meaning() -> None:

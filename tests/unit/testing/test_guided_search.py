@@ -11,15 +11,15 @@ from hypothesis import strategies as st
 
 import podwire
 from podwire.emulator.net.sim.jitter import Jitter
-from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
-from podwire.emulator.testing.search.core.reactor import (
+from podwire.testing.search.core.guide import Choice, Guide, Hits
+from podwire.testing.search.core.reactor import (
     BUDGETS,
     MAX_OVERLAP,
     Guidance,
     Reactor,
     class_of,
 )
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.core.steps import MS, SECOND, Step
 from tests.unit.testing.test_chaos_schedules import TARGETS
 
 CALM, HANDLER, DEEP = (("app.py", line) for line in (1, 2, 3))

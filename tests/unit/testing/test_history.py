@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import History, Operation, UsageError
-from podwire.emulator.testing.history import recorder
-from podwire.emulator.testing.history.operations import FaultSpan, describe_losses
-from podwire.emulator.testing.journal import Journal
+from podwire.testing.history import recorder
+from podwire.testing.history.operations import FaultSpan, describe_losses
+from podwire.testing.journal import Journal
 from tests.support.guide_sections import listing
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """The record of what served code has acquired."""
 
-from podwire.emulator.testing.instances.holdings import Holdings
+from podwire.testing.instances.holdings import Holdings
 
 
 class Connection:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import tempfile
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
-from podwire.emulator.testing.backends import leftovers
+from podwire.cluster.state.directory import DISPOSABLE, ClusterDirectory
+from podwire.testing.backends import leftovers
 
 if TYPE_CHECKING:
     from pathlib import Path

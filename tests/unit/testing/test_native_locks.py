@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.testing.instances import native_locks
-from podwire.emulator.testing.instances.errors import ServedCodeWarning
+from podwire.testing.instances import native_locks
+from podwire.testing.instances.errors import ServedCodeWarning
 from tests.unit.testing.test_crash import FOREVER_S, Pod, in_real_time, in_virtual_time, until
 
 _RLock: Any = _thread.RLock

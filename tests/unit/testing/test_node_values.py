@@ -10,7 +10,7 @@ import pytest
 from podwire import Node, Route, Session, Subnet, SyncNode, UsageError
 from podwire.agents.node.core.routing_events import events_between
 from podwire.emulator.host.control.routing_state import RoutingState
-from podwire.emulator.testing.node import select_routes
+from podwire.testing.node import select_routes
 
 DEFAULT = Route("0.0.0.0/0", gateway="172.17.4.1")
 DIRECT = Route("10.2.1.0/24", "node-1", "172.17.4.202")

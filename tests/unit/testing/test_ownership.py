@@ -10,9 +10,9 @@ import threading
 import types
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.testing.instances.instance import Instance
-from podwire.emulator.testing.instances.ownership import OlderObjects
-from podwire.emulator.testing.serving import crash
+from podwire.testing.instances.instance import Instance
+from podwire.testing.instances.ownership import OlderObjects
+from podwire.testing.serving import crash
 from tests.unit.testing.test_crash import FOREVER_S, Pod, in_virtual_time, run
 
 if TYPE_CHECKING:

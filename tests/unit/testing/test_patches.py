@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.cpython import tuning
-from podwire.emulator.testing.patches.installer import PatchSet, assign
-from podwire.emulator.testing.patches.table import TARGETS
-from podwire.emulator.testing.serving.network.libraries import LIBRARIES
-from podwire.emulator.testing.serving.threads import threads_in_pods
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.patches.installer import PatchSet, assign
+from podwire.testing.patches.table import TARGETS
+from podwire.testing.serving.network.libraries import LIBRARIES
+from podwire.testing.serving.threads import threads_in_pods
+from podwire.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -130,7 +130,7 @@ def test_a_failed_installation_leaves_no_patch(monkeypatch: pytest.MonkeyPatch) 
     def fail(text: str, *_: object, **__: object) -> None:
         raise RuntimeError(text)
 
-    monkeypatch.setattr("podwire.emulator.testing.patches.installer.show_warning", fail)
+    monkeypatch.setattr("podwire.testing.patches.installer.show_warning", fail)
     with pytest.raises(RuntimeError, match=r"SSLObject\.do_handshake"):
         Simulation(1)
     assert type(time.monotonic) is type(len)  # while it is redirected, it has another class

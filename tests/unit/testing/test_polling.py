@@ -10,7 +10,7 @@ import pytest
 
 import podwire
 from podwire import Cluster, SyncCluster, UsageError
-from podwire.emulator.testing.polling import MAX_SHOWN_CHARACTERS
+from podwire.testing.polling import MAX_SHOWN_CHARACTERS
 
 
 def virtual_until(*args: Any, **options: Any) -> Any:

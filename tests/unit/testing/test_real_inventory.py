@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.kube.client.resource import NODES, SERVICES
-from podwire.emulator.testing.shared_cleanup.real_inventory import address_of, type_of
+from podwire.testing.shared_cleanup.real_inventory import address_of, type_of
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 
 from podwire import UsageError
 from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
-from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.scope import Arguments
-from podwire.emulator.testing.search.core.steps import SECOND, Step
-from podwire.emulator.testing.search.failure import Failure
-from podwire.emulator.testing.search.replay_file import Replay, read_replay, schedule_text
+from podwire.testing.schedule import read_timetable
+from podwire.testing.search.core.scope import Arguments
+from podwire.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.failure import Failure
+from podwire.testing.search.replay_file import Replay, read_replay, schedule_text
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,7 +7,7 @@ import warnings
 import pytest
 
 from podwire import Completed, Matrix, PodwireError, Trace
-from podwire.emulator.testing.commands import MAX_QUOTED_OUTPUT, check_exit_code
+from podwire.testing.commands import MAX_QUOTED_OUTPUT, check_exit_code
 
 
 def matrix(result: str) -> Matrix:

@@ -3,7 +3,7 @@
 import pytest
 
 from podwire import UsageError
-from podwire.emulator.testing.schedule import read_timetable
+from podwire.testing.schedule import read_timetable
 
 
 def test_units_and_names_are_parsed():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 
-from podwire.emulator.testing.shared_cleanup.nodes import Place, next_change
+from podwire.testing.shared_cleanup.nodes import Place, next_change
 
 CLUSTERS = [
     [Place(name, (ip,)) for name, ip in zip(names, ips, strict=True)]

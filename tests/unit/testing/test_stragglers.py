@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.serving import stragglers
-from podwire.emulator.testing.serving.process import Process
+from podwire.testing.serving import stragglers
+from podwire.testing.serving.process import Process
 from tests.unit.testing.test_crash import Pod, in_real_time, in_virtual_time, until
 
 if TYPE_CHECKING:

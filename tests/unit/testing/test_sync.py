@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster, SyncCluster, UsageError
-from podwire.emulator.testing.sync import ASYNC_ONLY, DERIVED
+from podwire.testing.sync import ASYNC_ONLY, DERIVED
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

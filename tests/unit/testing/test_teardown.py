@@ -9,7 +9,7 @@ import pytest
 
 from podwire import Cluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.backends import processes
+from podwire.testing.backends import processes
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 import podwire
-from podwire.emulator.testing.instances.errors import is_users
+from podwire.testing.instances.errors import is_users
 
 PACKAGE = Path(podwire.__file__).parent
 

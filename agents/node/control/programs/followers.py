@@ -1,6 +1,6 @@
 """Reports the state of containers to the owners of programs that run outside the node.
 
-``emulator/cluster/client/container_watch.py`` is the other side.  An owner acknowledges each state
+``podwire/cluster/client/container_watch.py`` is the other side.  An owner acknowledges each state
 when its program has followed, so a fault has taken effect when ``until_acknowledged`` returns.
 """
 

@@ -21,7 +21,7 @@ is the name that was used.  A command gets everything it needs from ``ctx``: net
 files, clock, streams.  ``ctx.style`` selects the behavior of the GNU or the busybox version;
 ``run_command`` runs another command.  ``on_node`` and ``in_images`` of ``Command`` select the nodes
 and images that have it; a command of only one image can also be in that image's ``commands``.
-Transcripts in tests/unit/userland/shell/transcripts test the output.
+Transcripts in tests/unit/emulator/userland/shell/transcripts test the output.
 """
 
 from __future__ import annotations

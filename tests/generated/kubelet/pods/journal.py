@@ -8,7 +8,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.testing.watches import until
+from podwire.testing.watches import until
 from tests.generated.kubelet.clusters import IMAGE
 from tests.generated.kubelet.pods.manifests import SHARED_MOUNT, SHARED_VOLUME
 from tests.generated.kubelet.pods.scripts import JOURNAL, SHARED

@@ -18,7 +18,7 @@ import pytest
 from podwire.agents.apiserver.upstream import egress
 from podwire.agents.apiserver.upstream.egress import EgressProxy, EgressSockets
 from podwire.agents.kubelet.api.server import server_context
-from podwire.emulator.cluster.state.authority import Authority
+from podwire.cluster.state.authority import Authority
 from tests.support.apiserver.routed_objects import RoutedObjects
 from tests.support.waiting import DEADLINE_S, until
 

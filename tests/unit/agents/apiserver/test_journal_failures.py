@@ -10,7 +10,7 @@ import pytest
 from podwire.agents.apiserver.journal import stored
 from podwire.agents.apiserver.journal.core.entries import entry_of
 from podwire.agents.apiserver.journal.stored import StoredJournal
-from podwire.emulator.diagnosis.core.journal.change_list import ChangeList
+from podwire.diagnosis.core.journal.change_list import ChangeList
 
 if TYPE_CHECKING:
     from collections.abc import Callable

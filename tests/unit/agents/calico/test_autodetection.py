@@ -6,8 +6,8 @@ import pytest
 
 from podwire.agents.calico.core.autodetection import Method, detect, parse_method, read_detection
 from podwire.agents.calico.network import Calico
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 from podwire.emulator.net.stack.records import AddrInfo
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from podwire.agents.calico.node.reasons import Counterfactuals
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:

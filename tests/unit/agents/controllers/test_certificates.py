@@ -20,8 +20,8 @@ from podwire.agents.controllers.certificatesigningrequest.core import (
     Requested,
 )
 from podwire.agents.controllers.certificatesigningrequest.signing import SigningRequest
+from podwire.cluster.state.authority import Authority
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:

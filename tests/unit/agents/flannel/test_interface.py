@@ -8,8 +8,8 @@ import pytest
 
 from podwire.agents.flannel.core.iface_options import parse_options
 from podwire.agents.flannel.node.interface import choose
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel

@@ -14,8 +14,8 @@ from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
 from podwire.agents.gossip.network import Gossip
 from podwire.agents.gossip.node.keys import KeyFile, generated_key
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 
 if TYPE_CHECKING:
     from pathlib import Path

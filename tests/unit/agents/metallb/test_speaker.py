@@ -8,8 +8,8 @@ import pytest
 
 from podwire.agents.metallb.core.peering import routers_of
 from podwire.agents.metallb.core.speaker import speaker_config
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
 from podwire.emulator.kube.metallb.model import Peer
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.topology import Address

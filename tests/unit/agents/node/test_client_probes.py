@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from podwire.agents.node.control.probing.client_probes import request
-from podwire.emulator.testing.simulation.simulation import Simulation
+from podwire.testing.simulation.simulation import Simulation
 
 SHORT = b"200 OK\r\nContent-Length: 9\r\n\r\nabc"
 

@@ -10,11 +10,11 @@ import pytest
 
 from podwire.agents.node.fabric.core.hops import Hop, HopFaults
 from podwire.agents.node.fabric.core.neighbors import lane_count, machine_at, neighbors
+from podwire.cli.main import main
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.cluster.spec.plan import make_plan
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.faults import Impairment, LinkFault, machines
 

@@ -10,15 +10,15 @@ import pytest
 
 from podwire import Cluster, UsageError
 from podwire.agents import networks
-from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.stored import read_record, write_record
-from podwire.emulator.cluster.state.summary import write_summary
-from podwire.emulator.cluster.virtual.unsupported import check_supported
-from podwire.emulator.compare.options import parse_clocks
-from podwire.emulator.learn.lesson import parse
-from podwire.emulator.testing.search.replay_file import read_replay
+from podwire.apps.compare.options import parse_clocks
+from podwire.apps.learn.lesson import parse
+from podwire.cli.main import main
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.stored import read_record, write_record
+from podwire.cluster.state.summary import write_summary
+from podwire.cluster.virtual.unsupported import check_supported
+from podwire.testing.search.replay_file import read_replay
 from tests.support.browser_session import Page
 from tests.support.paths import ROOT
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.weave.network import Weave
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 
 
 def test_all_fields() -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.client.outages import (
+from podwire.cluster.client.outages import (
     FROZEN_AFTER_S,
     RESTART_WITHIN_S,
     ended,
@@ -15,7 +15,7 @@ from podwire.emulator.cluster.client.outages import (
     outage_of,
     refusing_etcd,
 )
-from podwire.emulator.cluster.state.start_records import (
+from podwire.cluster.state.start_records import (
     Container,
     Observation,
     StartRecord,
@@ -24,7 +24,7 @@ from podwire.emulator.cluster.state.start_records import (
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.state.start_records import Phase
+    from podwire.cluster.state.start_records import Phase
 
 TERMINAL = Terminal(["/bin/podwire", "node"], "/lab", {"PODWIRE_HOME": "/state"})
 SERVICE = Container("docker", "ab12", "p-kube-1-1", "p_net", "10.0.0.5", "p", "kube-1")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import hatch_build
-from podwire.emulator.cluster.client import packet_path
+from podwire.cluster.client import packet_path
 from podwire.emulator.net.stack import kernel
 
 if TYPE_CHECKING:

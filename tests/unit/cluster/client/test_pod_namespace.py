@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.cluster.client import pod_namespace
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client import pod_namespace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from podwire.agents.calico.network import Calico
-from podwire.emulator.cluster.client.trace_text import comments, last_seen, render
+from podwire.cluster.client.trace_text import comments, last_seen, render
 
 SYN = "IP 10.2.1.5.40000 > 10.3.0.1.80: Flags [S], seq 1, win 65535, options [mss 1410], length 0"
 SENT = SYN.replace("10.3.0.1.80", "10.2.7.3.80")

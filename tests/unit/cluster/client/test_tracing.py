@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from podwire.cli.running_cluster import RunningCluster
+from podwire.cli.trace import execute
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.diagnosis.targets import Target, Targets
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.running_cluster import RunningCluster
-from podwire.emulator.cli.trace import execute
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.diagnosis.targets import Target, Targets
 from podwire.emulator.kube.client.errors import ApiError
 
 NODES = {

@@ -10,10 +10,10 @@ from podwire.agents.apiserver.registry.bootstrap import NAMESPACES
 from podwire.agents.controllers.ingress.core import ingress_classes
 from podwire.agents.controllers.rootcacertpublisher.core import ROOT_CA, plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import DEFAULT_ACCOUNT, plan_account
+from podwire.cluster.components.first_objects import first_objects
+from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.components.first_objects import first_objects
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 
 CA = "-----BEGIN CERTIFICATE-----"
 

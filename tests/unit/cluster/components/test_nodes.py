@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from unittest.mock import AsyncMock
 
-from podwire.emulator.cluster.components import nodes
+from podwire.cluster.components import nodes
 
 if TYPE_CHECKING:
     import pytest

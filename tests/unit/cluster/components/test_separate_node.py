@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.components.node_objects import NodeObjects, addresses_of
+from podwire.cluster.components.separate_node import SeparateNode
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.node_addresses import NodeRequest, allocate
+from podwire.cluster.spec.plan import ClusterPlan, make_plan
+from podwire.cluster.state.issuance import write_credentials
+from podwire.cluster.state.node_registry import NodeRegistry
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.components.node_objects import NodeObjects, addresses_of
-from podwire.emulator.cluster.components.separate_node import SeparateNode
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.node_addresses import NodeRequest, allocate
-from podwire.emulator.cluster.spec.plan import ClusterPlan, make_plan
-from podwire.emulator.cluster.state.issuance import write_credentials
-from podwire.emulator.cluster.state.node_registry import NodeRegistry
 from podwire.emulator.net.addr import format_ip
 from tests.support.loopback import OWN_PREFIX
 
@@ -37,7 +37,7 @@ async def register(plan: ClusterPlan, name: str) -> None:
 
 
 async def test_the_wait_for_a_suspended_node_is_limited(plan: ClusterPlan, monkeypatch) -> None:
-    monkeypatch.setattr("podwire.emulator.cluster.state.node_registry.LOCK_TIMEOUT_S", 0)
+    monkeypatch.setattr("podwire.cluster.state.node_registry.LOCK_TIMEOUT_S", 0)
     with contextlib.closing(NodeRegistry(plan.directory)) as registry:
         async with registry.registering("a"):
             with pytest.raises(UsageError, match="by another starting node"):

@@ -13,20 +13,20 @@ import pytest
 
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
 from podwire.agents.apiserver.upstream.token_webhook import review
+from podwire.cluster.components.first_objects import first_objects
+from podwire.cluster.components.upstream import accounts, bootstrap, commands
+from podwire.cluster.components.upstream.files import Files
+from podwire.cluster.components.upstream.programs import parse_line
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state.credentials import Credentials
 from podwire.emulator.base.eras import MODERN
-from podwire.emulator.cluster.components.first_objects import first_objects
-from podwire.emulator.cluster.components.upstream import accounts, bootstrap, commands
-from podwire.emulator.cluster.components.upstream.files import Files
-from podwire.emulator.cluster.components.upstream.programs import parse_line
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.kube.client.rest import RawResponse
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.cluster.spec.plan import ClusterPlan
 
 LOG = logging.getLogger("test")
 DIRECTORY = Path("/cluster")

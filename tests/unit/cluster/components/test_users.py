@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
-from podwire.emulator.cluster.components.control_plane_process import controlplane_config
-from podwire.emulator.cluster.components.nodes import node_config, nodes_of
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state.credentials import NODE, Credentials
-from podwire.emulator.cluster.state.pki import make_tokens
+from podwire.cluster.components.control_plane_process import controlplane_config
+from podwire.cluster.components.nodes import node_config, nodes_of
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state.credentials import NODE, Credentials
+from podwire.cluster.state.pki import make_tokens
 
 if TYPE_CHECKING:
     from pathlib import Path

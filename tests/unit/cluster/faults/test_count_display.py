@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.cluster.faults.count_display import count_fields, describe_count
-from podwire.emulator.cluster.faults.counts import FaultCount
+from podwire.cluster.faults.count_display import count_fields, describe_count
+from podwire.cluster.faults.counts import FaultCount
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.cluster.faults.counts import FaultCount, Ledger, read_tallies
+from podwire.cluster.faults.counts import FaultCount, Ledger, read_tallies
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.faults import LinkFault, machines

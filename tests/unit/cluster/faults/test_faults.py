@@ -17,11 +17,11 @@ from podwire.agents.node_base.core.fault_state import (
     faults_message,
     matches,
 )
+from podwire.cluster.faults.injector import Injector
+from podwire.cluster.faults.stores import FileStore, MemoryStore
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.cluster.faults.injector import Injector
-from podwire.emulator.cluster.faults.stores import FileStore, MemoryStore
 from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.faults import (
@@ -294,7 +294,7 @@ async def test_nothing_is_stored_for_nodes_of_an_earlier_release(
     async def reject(*args: Any, **options: Any) -> None:
         raise UsageError("restart it")
 
-    for module in ("agents.node_base.fault_store", "emulator.cluster.faults.injector"):
+    for module in ("agents.node_base.fault_store", "cluster.faults.injector"):
         monkeypatch.setattr(f"podwire.{module}.broadcast", reject)
     cluster = injector()
     with pytest.raises(UsageError, match="restart it"):

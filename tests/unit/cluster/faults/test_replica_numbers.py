@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.cluster.faults.replica_numbers import ReplicaNumbers
+from podwire.cluster.faults.replica_numbers import ReplicaNumbers
 from podwire.emulator.net.faults import Target
 
 

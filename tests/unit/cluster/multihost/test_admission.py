@@ -11,22 +11,22 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.multihost.core.admission import (
+from podwire.cluster.multihost.core.admission import (
     Admission,
     without_member,
     without_node,
 )
-from podwire.emulator.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.spec.roster import MACHINE_LABEL, Member, Roster
-from podwire.emulator.cluster.state.retention import differences
-from podwire.emulator.cluster.state.roster_file import (
+from podwire.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.spec.roster import MACHINE_LABEL, Member, Roster
+from podwire.cluster.state.retention import differences
+from podwire.cluster.state.roster_file import (
     plan_of,
     read_roster,
     shared_request,
     write_roster,
 )
+from podwire.emulator.base.errors import UsageError
 
 RANGE = 77
 

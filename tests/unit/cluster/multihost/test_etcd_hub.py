@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 
-from podwire.emulator.cluster.multihost.core import etcd_history
+from podwire.cluster.multihost.core import etcd_history
 from podwire.etcd.client import Code, CompactedError, EtcdClient, EtcdError, Get, Put
 from podwire.etcd.core import errors
 from podwire.etcd.server import EtcdConfig, EtcdServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from podwire.emulator.cluster.multihost.hub.etcd.reads import RANGE, Reads
+from podwire.cluster.multihost.hub.etcd.reads import RANGE, Reads
 from podwire.etcd.core import grpc
 from podwire.etcd.core.pb import rpc_pb2 as pb
 

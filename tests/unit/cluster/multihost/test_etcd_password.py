@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from podwire.emulator.cli.components import etcd_access
+from podwire.cli.components import etcd_access
 
 
 @pytest.mark.parametrize(

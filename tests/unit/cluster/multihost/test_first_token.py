@@ -1,7 +1,7 @@
 """Which join token the first machine has after a restart."""
 
-from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE, adopt_token
-from podwire.emulator.cluster.multihost.link.identity import new_token, read_token
+from podwire.cluster.multihost.first.directory import TOKEN_VARIABLE, adopt_token
+from podwire.cluster.multihost.link.identity import new_token, read_token
 
 
 def test_a_replaced_token_stays_replaced_and_a_changed_one_applies(tmp_path, monkeypatch, capsys):

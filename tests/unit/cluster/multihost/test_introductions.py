@@ -6,12 +6,12 @@ import logging
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
-from podwire.emulator.cluster.multihost.core.admission import Admission
-from podwire.emulator.cluster.multihost.introductions import Introductions
-from podwire.emulator.cluster.spec.request import Request
-from podwire.emulator.cluster.spec.roster import Member
-from podwire.emulator.cluster.state.roster_file import plan_of, with_roster
-from podwire.emulator.cluster.supervisor.component_state import ComponentState
+from podwire.cluster.multihost.core.admission import Admission
+from podwire.cluster.multihost.introductions import Introductions
+from podwire.cluster.spec.request import Request
+from podwire.cluster.spec.roster import Member
+from podwire.cluster.state.roster_file import plan_of, with_roster
+from podwire.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.host.sockets.control import Call, ControlServer
 
 if TYPE_CHECKING:

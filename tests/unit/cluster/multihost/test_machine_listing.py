@@ -1,6 +1,6 @@
 """The table of ``podwire machines``."""
 
-from podwire.emulator.cli.machines.listing import render
+from podwire.cli.machines.listing import render
 
 
 def test_it_shows_no_address_that_does_not_exist():

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from podwire.cluster.multihost.member.welcome import read_welcome
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.multihost.member.welcome import read_welcome
 from podwire.etcd.core.access import NO_ACCESS
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from podwire.emulator.cluster.multihost.first import presence
+from podwire.cluster.multihost.first import presence
 
 UP, DOWN = "direct", "down"
 

@@ -13,13 +13,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.node_base.fault_store import change_faults
+from podwire.cli.env import client_environment
+from podwire.cluster.faults.stores import FileStore, MemoryStore
+from podwire.cluster.multihost.core.reports import Reports, difference, merged
+from podwire.cluster.multihost.sharing.exchange import Exchange
+from podwire.cluster.multihost.sharing.faults import SharedFaults
 from podwire.emulator.base.control_methods import SharingMethod
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cli.env import client_environment
-from podwire.emulator.cluster.faults.stores import FileStore, MemoryStore
-from podwire.emulator.cluster.multihost.core.reports import Reports, difference, merged
-from podwire.emulator.cluster.multihost.sharing.exchange import Exchange
-from podwire.emulator.cluster.multihost.sharing.faults import SharedFaults
 from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.host.control.sharing import CHANGE_TIMEOUT_S
 from podwire.emulator.host.sockets.control import Call, ControlServer
@@ -28,7 +28,7 @@ from podwire.emulator.net.faults import HANG, ProcessFault
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.core.reports import Report
+    from podwire.cluster.multihost.core.reports import Report
 
 LOG = logging.getLogger("test")
 

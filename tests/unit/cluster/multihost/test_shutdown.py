@@ -6,8 +6,8 @@ import logging
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.cluster.multihost.first import shutdown
-from podwire.emulator.cluster.multihost.sharing.peers import Peers
+from podwire.cluster.multihost.first import shutdown
+from podwire.cluster.multihost.sharing.peers import Peers
 
 if TYPE_CHECKING:
     from pathlib import Path

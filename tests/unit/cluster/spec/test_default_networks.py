@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.node_spec import node_entry
+from podwire.cluster.spec.request import Request
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.node_spec import node_entry
-from podwire.emulator.cluster.spec.request import Request
 
 
 @pytest.mark.parametrize(

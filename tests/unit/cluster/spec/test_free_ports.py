@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from podwire.cluster.spec import plan as plans
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.free_ports import choose_ports
+from podwire.cluster.spec.plan import ClusterPlan, MovedPorts, make_plan, shared_ports
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec import plan as plans
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.free_ports import choose_ports
-from podwire.emulator.cluster.spec.plan import ClusterPlan, MovedPorts, make_plan, shared_ports
 
 RANGE = 77
 

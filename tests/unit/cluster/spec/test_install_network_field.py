@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.retention import differences
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.retention import differences
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,14 @@ import re
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.cluster.spec.machines import with_node
+from podwire.cluster.spec.node_spec import node_entry
+from podwire.cluster.spec.request import Record, Request
+from podwire.cluster.state.retention import Start, Traces, choose_start
+from podwire.cluster.supervisor.status_document import range_fields
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.cluster.spec.machines import with_node
-from podwire.emulator.cluster.spec.node_spec import node_entry
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.retention import Start, Traces, choose_start
-from podwire.emulator.cluster.supervisor.status_document import range_fields
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import Topology
 

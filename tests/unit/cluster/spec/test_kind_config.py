@@ -11,10 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.cluster.spec.kind_config.decoder import parse
+from podwire.cluster.spec.kind_config.translation import ROLE_LABEL, Translation
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
-from podwire.emulator.cluster.spec.kind_config.decoder import parse
-from podwire.emulator.cluster.spec.kind_config.translation import ROLE_LABEL, Translation
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
 

@@ -9,17 +9,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec import node_addresses
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.node_addresses import (
+from podwire.cluster.spec import node_addresses
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.node_addresses import (
     KnownNodes,
     NodeRequest,
     StoredNode,
     allocate,
     locate,
 )
-from podwire.emulator.cluster.spec.plan import NodePlan, make_plan
+from podwire.cluster.spec.plan import NodePlan, make_plan
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 # Only .5 and .6 are free.

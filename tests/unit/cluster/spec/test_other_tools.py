@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.flannel.network import Flannel
+from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.net.addr import Prefix, format_ip
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"

@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 
 from podwire import Cluster
+from podwire.cluster.spec.cluster_file import kubernetes_option, load_spec
+from podwire.cluster.spec.real_control_plane import check_service_ranges
+from podwire.cluster.spec.request import FORMAT, Record, Request
+from podwire.cluster.state.version_skew import BUILT_IN, find_skew
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import kubernetes_option, load_spec
-from podwire.emulator.cluster.spec.real_control_plane import check_service_ranges
-from podwire.emulator.cluster.spec.request import FORMAT, Record, Request
-from podwire.emulator.cluster.state.version_skew import BUILT_IN, find_skew
 from podwire.emulator.host import server_programs
 from podwire.emulator.net.addr import Prefix
-from podwire.emulator.testing import default_control_plane
 from podwire.etcd.core.access import EtcdAccess
+from podwire.testing import default_control_plane
 
 
 @pytest.mark.parametrize(

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import MAX_ADDED, make_plan
+from podwire.cluster.supervisor import membership
+from podwire.cluster.supervisor.laptop import plan_laptop
+from podwire.cluster.supervisor.node_changes import ProcessChanges
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import MAX_ADDED, make_plan
-from podwire.emulator.cluster.supervisor import membership
-from podwire.emulator.cluster.supervisor.laptop import plan_laptop
-from podwire.emulator.cluster.supervisor.node_changes import ProcessChanges
 from podwire.emulator.host.sockets.control import Call
 
 if TYPE_CHECKING:

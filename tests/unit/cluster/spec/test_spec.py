@@ -9,11 +9,11 @@ import pytest
 from podwire.agents.calico.network import Calico
 from podwire.agents.flannel.network import Flannel
 from podwire.agents.networks import PRESETS, preset_text
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.machines import with_node
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.spec.short_errors import MAX_MESSAGE_LENGTH
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.machines import with_node
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.spec.short_errors import MAX_MESSAGE_LENGTH
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.etcd.core.access import EtcdAccess
 

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.cluster.spec.machines import with_node
+from podwire.cluster.spec.node_spec import node_entry
+from podwire.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.cluster.spec.machines import with_node
-from podwire.emulator.cluster.spec.node_spec import node_entry
-from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import Topology
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.apps.compare.topology.plan import named_topologies
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.options import FLAGS
+from podwire.cluster.spec.request import Record, Request, topology_option
+from podwire.cluster.state.retention import differences
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.options import FLAGS
-from podwire.emulator.cluster.spec.request import Record, Request, topology_option
-from podwire.emulator.cluster.state.retention import differences
-from podwire.emulator.compare.topology.plan import named_topologies
 from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:

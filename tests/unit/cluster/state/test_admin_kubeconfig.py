@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
+from podwire.cluster.state.admin_kubeconfig import update_kubeconfig
+from podwire.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
-from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
 
 if TYPE_CHECKING:
     from pathlib import Path

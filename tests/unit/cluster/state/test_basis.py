@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 import pytest
 from cryptography import x509
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state import issuance
-from podwire.emulator.cluster.state.credentials import ADMIN, Basis, Credentials
-from podwire.emulator.cluster.state.issuance import write_credentials
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state import issuance
+from podwire.cluster.state.credentials import ADMIN, Basis, Credentials
+from podwire.cluster.state.issuance import write_credentials
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.cluster.spec.plan import ClusterPlan
 
 NOW = datetime.datetime.now(datetime.UTC)
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.state.directory import LOCK_TRIES, ClusterDirectory
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.state.directory import LOCK_TRIES, ClusterDirectory
 
 if TYPE_CHECKING:
     from collections.abc import Callable

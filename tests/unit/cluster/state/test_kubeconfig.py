@@ -10,8 +10,8 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
-from podwire.emulator.cluster.state.pki import CertificateFiles
+from podwire.cluster.state.kubeconfig import render_kubeconfig
+from podwire.cluster.state.pki import CertificateFiles
 from podwire.emulator.kube.client.standard_kubeconfig import read_standard
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec import plan
+from podwire.cluster.spec.plan import preferred_range
+from podwire.cluster.state import loopback_ranges
+from podwire.cluster.state.loopback_ranges import claim_free_range, share_range
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec import plan
-from podwire.emulator.cluster.spec.plan import preferred_range
-from podwire.emulator.cluster.state import loopback_ranges
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
 from tests.support.loopback import OWN_RANGE
 from tests.support.terminals import name_with_free_block
 

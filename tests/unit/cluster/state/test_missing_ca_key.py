@@ -5,12 +5,12 @@ import logging
 
 import pytest
 
+from podwire.cli.components.node import kubelet_certificate
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state.issuance import write_credentials
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import make_key
-from podwire.emulator.cli.components.node import kubelet_certificate
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state.issuance import write_credentials
 
 LOG = logging.getLogger(__name__)
 

@@ -12,9 +12,9 @@ import yaml
 from cryptography import x509
 from cryptography.x509.verification import ExtensionPolicy, PolicyBuilder, Store, VerificationError
 
+from podwire.cluster.state.authority import Authority
+from podwire.cluster.state.credentials import ADMIN, Credentials
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.state.authority import Authority
-from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from tests.released.checkout import unpack
 from tests.support.paths import ROOT
 

@@ -7,19 +7,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.names import check_cluster_name
-from podwire.emulator.cluster.spec.plan import preferred_range
-from podwire.emulator.cluster.spec.request import (
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.names import check_cluster_name
+from podwire.cluster.spec.plan import preferred_range
+from podwire.cluster.spec.request import (
     FORMAT,
     REAL_FORMAT,
     Record,
     Request,
     with_absolute_files,
 )
-from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.retention import (
+from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.retention import (
     MAX_NAME,
     Disposal,
     End,
@@ -29,13 +28,14 @@ from podwire.emulator.cluster.state.retention import (
     choose_start,
     name_aside,
 )
-from podwire.emulator.cluster.state.stored import (
+from podwire.cluster.state.stored import (
     open_directory,
     read_record,
     release_renamed,
     save_to_disk,
     write_record,
 )
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:

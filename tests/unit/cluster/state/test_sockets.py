@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.names import ROLES
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.sockets import LONGEST_NAME, create_socket_directory
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.names import ROLES
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import LONGEST_NAME, create_socket_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.supervisor.capacity import Capacity, find_capacity, shortage
 from podwire.emulator.base.cpython.immortal import has_immortals
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.supervisor.capacity import Capacity, find_capacity, shortage
 
 if TYPE_CHECKING:
     from pathlib import Path

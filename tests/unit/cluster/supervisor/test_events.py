@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.cluster.supervisor.live_topology import with_state
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.default_topology import default_topology
+from podwire.cluster.supervisor.live_topology import with_state
 from podwire.emulator.net import events
 from podwire.emulator.net.faults import (
     CRASH,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from podwire.cluster.supervisor.lifetime import Lifetime, parse_ttl
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("90s", 90), ("10m", 600), ("1h30m", 5400)])

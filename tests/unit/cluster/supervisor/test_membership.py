@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.supervisor.membership import changes
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import make_plan
+from podwire.cluster.supervisor.membership import changes
 
 if TYPE_CHECKING:
     from pathlib import Path

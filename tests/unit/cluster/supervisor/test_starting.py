@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 import podwire
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.names import SPANNING_ROLES
-from podwire.emulator.cluster.spec.plan import ClusterPlan, Membership, make_plan
-from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.startup import Start
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.names import SPANNING_ROLES
+from podwire.cluster.spec.plan import ClusterPlan, Membership, make_plan
+from podwire.cluster.supervisor.component_state import ComponentState
+from podwire.cluster.supervisor.startup import Start
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,7 +8,7 @@ import socket
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.supervisor.channel import (
+from podwire.cluster.supervisor.channel import (
     FRAGMENT_BYTES,
     Reassembler,
     RequestWriter,

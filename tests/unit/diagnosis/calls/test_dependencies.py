@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls.dependencies import (
+from podwire.diagnosis.core.calls.dependencies import (
     Explanation,
     Link,
     explanation_of,
@@ -20,12 +20,12 @@ from podwire.emulator.diagnosis.core.calls.dependencies import (
     why_unfollowed,
     with_explanations,
 )
-from podwire.emulator.diagnosis.core.calls.lasting_calls import (
+from podwire.diagnosis.core.calls.lasting_calls import (
     call_notes,
     lasting_calls,
     note_on_omitted,
 )
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.model.finding import Depth
 from tests.support.diagnosis.calls import CART, CRASHED, NO_DB, SHOP, calling, connection, lookup
 from tests.support.diagnosis.edits import edited, with_field
 from tests.support.diagnosis.evidence import Fields, pod, service

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls.former_owners import (
+from podwire.diagnosis.core.calls.former_owners import (
     former_owner,
     reassignment_notes,
     with_former_owner,
 )
-from podwire.emulator.diagnosis.core.calls.stale_addresses import (
+from podwire.diagnosis.core.calls.stale_addresses import (
     resolve_again,
     stale_notes,
     with_stale_address,
 )
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
 from tests.support.diagnosis.edits import Delete, annotated, edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, service
 from tests.support.diagnosis.servers import WEB_IP, admin_pod, alias, site
@@ -38,7 +38,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 BALANCER_IP, NEW_IP = "172.18.0.200", "10.96.0.21"
 SHOP = service("shop", type="NodePort", ports=[port(80, nodePort=30080)])

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls.necessity import is_needed
-from podwire.emulator.diagnosis.core.services.activity import failed_calls, failing_container
+from podwire.diagnosis.core.calls.necessity import is_needed
+from podwire.diagnosis.core.services.activity import failed_calls, failing_container
 from tests.support.diagnosis.calls import (
     CART,
     CRASHED,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls.own_resolvers import cause_in_program
-from podwire.emulator.diagnosis.core.calls.stale_addresses import with_stale_address
+from podwire.diagnosis.core.calls.own_resolvers import cause_in_program
+from podwire.diagnosis.core.calls.stale_addresses import with_stale_address
 from tests.support.diagnosis.calls import connection, lookup
 from tests.support.diagnosis.dns import DNS_IP, DNS_POD_IP, dns_cluster, resolv_conf, resolver
 from tests.support.diagnosis.evidence import service

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.calls.edited_targets import with_edited_target
-from podwire.emulator.diagnosis.core.calls.repeated_calls import (
+from podwire.diagnosis.core.calls.edited_targets import with_edited_target
+from podwire.diagnosis.core.calls.repeated_calls import (
     attempt_for,
     cause_of,
     cause_within_pod,
     flow_after_lookup,
     flow_of,
 )
-from podwire.emulator.diagnosis.core.model.attempt import Failure, Flow
-from podwire.emulator.diagnosis.core.model.change import Change
+from podwire.diagnosis.core.model.attempt import Failure, Flow
+from podwire.diagnosis.core.model.change import Change
 from tests.support.diagnosis.calls import NO_DB, connection, lookup
 from tests.support.diagnosis.dns import DNS_IP, answer, dns_cluster, resolv_conf, resolver, review
 from tests.support.diagnosis.edits import annotated, edited, owned
@@ -39,7 +39,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 CLIENT = client_pod()
 WITH_DNS = dns_cluster(CLIENT, service("web"), web_pod(), resolvers=[resolver()])

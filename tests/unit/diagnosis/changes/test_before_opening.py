@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.before_opening import undo_instead, undoes_a_change
-from podwire.emulator.diagnosis.core.model.change import Change
-from podwire.emulator.diagnosis.core.policies.drops import MAY_BE_INTENDED
+from podwire.diagnosis.core.changes.before_opening import undo_instead, undoes_a_change
+from podwire.diagnosis.core.model.change import Change
+from podwire.diagnosis.core.policies.drops import MAY_BE_INTENDED
 from tests.support.diagnosis.edits import annotated, edited
 from tests.support.diagnosis.evidence import service
 from tests.support.diagnosis.policies import WEAVE, dropped, policy
@@ -17,8 +17,8 @@ from tests.support.diagnosis.servers import WEB_IP, site
 from tests.support.diagnosis.services import CLUSTER_IP, about, attempt, client_pod, finding
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Exchange
+    from podwire.diagnosis.core.model.finding import Finding
 
 OPENING = finding("policy-mismatch", "NetworkPolicy/guard", "The policy drops it.", MAY_BE_INTENDED)
 DROPPED = dropped(to=(WEB_IP, 8099), sent_to=(CLUSTER_IP, 80))

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.listing import with_changes
-from podwire.emulator.diagnosis.core.changes.references import breaking_change
-from podwire.emulator.diagnosis.core.services.gateways import gateway_finding, gateway_snapshot
-from podwire.emulator.diagnosis.core.services.ingress_backends import missing_backend
+from podwire.diagnosis.core.changes.listing import with_changes
+from podwire.diagnosis.core.changes.references import breaking_change
+from podwire.diagnosis.core.services.gateways import gateway_finding, gateway_snapshot
+from podwire.diagnosis.core.services.ingress_backends import missing_backend
 from podwire.emulator.kube.gateway.reasons import route_faults
 from podwire.emulator.userland.ingress.core.routes import routes_of
 from tests.support.diagnosis.edits import Delete, edited
@@ -19,7 +19,7 @@ from tests.support.diagnosis.services import finding, ingress
 from tests.support.gateways import backend, grant
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB, RENUMBERED = service("web"), service("web", port=81)
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.listing import with_changes
-from podwire.emulator.diagnosis.core.changes.scope import Scope
-from podwire.emulator.diagnosis.core.changes.service_trials import leads_to_servers
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.changes.listing import with_changes
+from podwire.diagnosis.core.changes.scope import Scope
+from podwire.diagnosis.core.changes.service_trials import leads_to_servers
+from podwire.diagnosis.core.model.finding import Depth
 from podwire.emulator.kube.client.meta import format_time
 from tests.support.diagnosis.calls import CRASHED, SHOP, calling
 from tests.support.diagnosis.edits import START, Delete, created, edited, owned, with_field
@@ -37,7 +37,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 VOLUMES = [{"name": "site", "configMap": {"name": "site"}}]
 SERVER = with_field(owned(CRASHED, "shop"), "spec.volumes", VOLUMES)

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.relevance import touches_on
-from podwire.emulator.diagnosis.core.changes.scope import Scope
-from podwire.emulator.diagnosis.core.journal.change_texts import of_machine
-from podwire.emulator.diagnosis.core.journal.machine_changes import (
+from podwire.diagnosis.core.changes.relevance import touches_on
+from podwire.diagnosis.core.changes.scope import Scope
+from podwire.diagnosis.core.journal.change_texts import of_machine
+from podwire.diagnosis.core.journal.machine_changes import (
     all_removals,
     has_removals,
     made_in,
@@ -25,7 +25,7 @@ from tests.support.diagnosis.servers import WEB_IP
 from tests.support.diagnosis.services import CLUSTER_IP, about
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 ROOT = ("node-0", "root")
 SUBNET = "10.244.1.0/24"

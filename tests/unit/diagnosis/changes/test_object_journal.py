@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
-from podwire.emulator.diagnosis.core.journal.change_list import (
+from podwire.diagnosis.core.journal.change_list import (
     ChangeList,
     Name,
     as_text,
     of_objects,
 )
-from podwire.emulator.diagnosis.core.journal.change_texts import of_object
-from podwire.emulator.diagnosis.core.journal.search import after, search
-from podwire.emulator.diagnosis.core.journal.undoing import command_line
-from podwire.emulator.diagnosis.core.model.change import Change
-from podwire.emulator.diagnosis.core.views.objects import selected_pods
+from podwire.diagnosis.core.journal.change_texts import of_object
+from podwire.diagnosis.core.journal.search import after, search
+from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.model.change import Change
+from podwire.diagnosis.core.views.objects import selected_pods
 from tests.support.diagnosis.edits import START, STEP_S, Delete, created, edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, api_object, service
 from tests.support.diagnosis.policies import calico_policy
@@ -25,7 +25,7 @@ from tests.support.diagnosis.servers import route, site
 from tests.support.diagnosis.services import about, cluster_with, web_pod, workload
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 WEB, RENUMBERED = service("web"), service("web", port=81)
 

@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.diffs.command_lines import pipelines_of
-from podwire.emulator.diagnosis.core.diffs.releases import with_release
-from podwire.emulator.diagnosis.core.diffs.remedies import with_full_remedy
-from podwire.emulator.diagnosis.core.diffs.rendering import diff_of
-from podwire.emulator.diagnosis.core.diffs.writes import (
+from podwire.diagnosis.core.diffs.command_lines import pipelines_of
+from podwire.diagnosis.core.diffs.releases import with_release
+from podwire.diagnosis.core.diffs.remedies import with_full_remedy
+from podwire.diagnosis.core.diffs.rendering import diff_of
+from podwire.diagnosis.core.diffs.writes import (
     Write,
     is_empty_patch,
     targets_of,
     writes_of,
 )
-from podwire.emulator.diagnosis.core.journal.undoing import creation
-from podwire.emulator.diagnosis.core.model.change import Change
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.journal.undoing import creation
+from podwire.diagnosis.core.model.change import Change
+from podwire.diagnosis.core.model.finding import Depth
 from podwire.emulator.kube.changes.records import key_of
 from tests.support.diagnosis.edits import edited
 from tests.support.diagnosis.evidence import api_object, service
@@ -27,7 +27,7 @@ from tests.support.diagnosis.servers import admin_service
 from tests.support.diagnosis.services import cluster_with, finding, workload
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 RELEASE = {"meta.helm.sh/release-name": "store", "meta.helm.sh/release-namespace": "default"}
 WEB = service("web", metadata={"annotations": RELEASE})

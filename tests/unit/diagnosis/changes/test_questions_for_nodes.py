@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from podwire.emulator.diagnosis.core.journal.daemon_journal import (
+from podwire.diagnosis.core.journal.daemon_journal import (
     MAX_CHANGES_SENT,
     MAX_CHARACTERS_SENT,
     journal_for_nodes,
 )
-from podwire.emulator.diagnosis.core.journal.rule_trials import packet_of, packets_to_try
+from podwire.diagnosis.core.journal.rule_trials import packet_of, packets_to_try
 from podwire.emulator.host.control.node_changes import DroppedPacket
 from tests.support.diagnosis import packets
 from tests.support.diagnosis.edits import Delete, edited

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.listing import all_with_changes, with_changes
-from podwire.emulator.diagnosis.core.changes.relevance import touches
-from podwire.emulator.diagnosis.core.changes.scope import Scope, scope_of
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Lookup
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding
+from podwire.diagnosis.core.changes.listing import all_with_changes, with_changes
+from podwire.diagnosis.core.changes.relevance import touches
+from podwire.diagnosis.core.changes.scope import Scope, scope_of
+from podwire.diagnosis.core.model.attempt import Attempt, Lookup
+from podwire.diagnosis.core.model.finding import Depth, Finding
 from tests.support.diagnosis import packets
 from tests.support.diagnosis.edits import START, Delete, annotated, created, edited, with_field
 from tests.support.diagnosis.evidence import (

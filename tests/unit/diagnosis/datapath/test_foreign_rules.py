@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.foreign_rules import (
+from podwire.diagnosis.core.datapath.foreign_rules import (
     diverting,
     dropping,
     is_redirected,
 )
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from tests.support.diagnosis.evidence import mismatch
 from tests.support.diagnosis.packets import (
     CLIENT,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.checks import check_kernels, explain_anomaly
-from podwire.emulator.diagnosis.core.model.attempt import Client, Lookup
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, Subject
+from podwire.diagnosis.core.datapath.checks import check_kernels, explain_anomaly
+from podwire.diagnosis.core.model.attempt import Client, Lookup
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, Subject
 from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
 from podwire.emulator.net.topology import ActiveFault
 from tests.support.diagnosis import evidence as build

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.loss import losses_of
-from podwire.emulator.diagnosis.core.model.finding import FindingKind
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.datapath.loss import losses_of
+from podwire.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis.evidence import daemon_fault, mismatch, route
 from tests.support.diagnosis.packets import (
     CLIENT,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.causes import diagnose
-from podwire.emulator.diagnosis.core.services.pod_duplicates import check_pod_duplicates
-from podwire.emulator.diagnosis.core.services.target_ports import why_endpoint_closed
-from podwire.emulator.diagnosis.core.views.objects import endpoints_of
+from podwire.diagnosis.core.causes import diagnose
+from podwire.diagnosis.core.services.pod_duplicates import check_pod_duplicates
+from podwire.diagnosis.core.services.target_ports import why_endpoint_closed
+from podwire.diagnosis.core.views.objects import endpoints_of
 from tests.support.diagnosis.evidence import cluster, device, node, pod, pod_namespace, service
 from tests.support.diagnosis.services import slice_of
 

@@ -6,8 +6,8 @@ from itertools import combinations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.progress import dropping_rules, effect_of
-from podwire.emulator.diagnosis.core.model.attempt import Effect, Exchange, Failure, Flow
+from podwire.diagnosis.core.datapath.progress import dropping_rules, effect_of
+from podwire.diagnosis.core.model.attempt import Effect, Exchange, Failure, Flow
 from tests.support.diagnosis import packets
 from tests.support.diagnosis.packets import CLIENT, NODE_0, NODE_1, WEB, drop, lost, scene
 

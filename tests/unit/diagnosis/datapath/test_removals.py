@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.removals import describe, needed_by
+from podwire.diagnosis.core.datapath.removals import describe, needed_by
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.evidence import mismatch, route
 from tests.support.diagnosis.histories import command, effect, history, removed

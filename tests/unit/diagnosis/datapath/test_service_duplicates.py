@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.service_duplicates import (
+from podwire.diagnosis.core.datapath.service_duplicates import (
     check_service_duplicates,
     explain_service_duplicate,
 )

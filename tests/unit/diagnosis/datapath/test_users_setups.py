@@ -6,18 +6,18 @@ import math
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.foreign_rules import age_of_drop
-from podwire.emulator.diagnosis.core.datapath.guilt import Guilt, guilt_of
-from podwire.emulator.diagnosis.core.datapath.suspects import prime_suspect, trials_for
-from podwire.emulator.diagnosis.core.datapath.user_addresses import (
+from podwire.diagnosis.core.datapath.foreign_rules import age_of_drop
+from podwire.diagnosis.core.datapath.guilt import Guilt, guilt_of
+from podwire.diagnosis.core.datapath.suspects import prime_suspect, trials_for
+from podwire.diagnosis.core.datapath.user_addresses import (
     gateway_for,
     is_of_cluster,
     serves,
 )
-from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
-from podwire.emulator.diagnosis.core.journal.rule_trials import packet_of
-from podwire.emulator.diagnosis.core.model.attempt import Client, Flow
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.explainers.provenance import explain_deviation
+from podwire.diagnosis.core.journal.rule_trials import packet_of
+from podwire.diagnosis.core.model.attempt import Client, Flow
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.evidence import mismatch, route
 from tests.support.diagnosis.histories import command, effect, history, removed

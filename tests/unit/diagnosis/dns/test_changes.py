@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.dns import clients, names, pod_changes
+from podwire.diagnosis.core.dns import clients, names, pod_changes
 from tests.support.diagnosis.dns import SEARCH, dns_cluster, resolv_conf, resolver
 from tests.support.diagnosis.evidence import Fields, service
 from tests.support.diagnosis.journal import AGE_S, NOW, journal
 from tests.support.diagnosis.services import client_pod
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB = "web.default.svc.cluster.local"
 

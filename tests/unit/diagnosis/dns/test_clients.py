@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns import clients
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.views import resolvers
+from podwire.diagnosis.core.dns import clients
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.views import resolvers
 from tests.support.diagnosis.dns import (
     DNS_IP,
     DNS_POD_IP,
@@ -33,7 +33,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB = service("web")
 FULL_NAME = "web.default.svc.cluster.local"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns.config_maps import (
+from podwire.diagnosis.core.dns.config_maps import (
     config_undos,
     corefile_source,
     mounted_files,

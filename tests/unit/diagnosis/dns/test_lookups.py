@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.dns.lookups import explain_lookup
+from podwire.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.model.finding import Depth
 from tests.support.diagnosis.dns import (
     DNS_IP,
     DNS_POD_IP,
@@ -35,9 +35,9 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Attempt, Exchange
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Attempt, Exchange
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.finding import Finding
 
 NOWHERE = "192.0.2.53"
 FIREWALL = finding(

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns import names
-from podwire.emulator.diagnosis.core.dns.names import ServiceName
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.dns import names
+from podwire.diagnosis.core.dns.names import ServiceName
+from podwire.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.model.finding import Depth
 from podwire.emulator.userland.dns.core.cluster import MAX_ALIASES
 from tests.support.diagnosis.dns import answer, dns_cluster
 from tests.support.diagnosis.evidence import GATEWAY_IP, Fields, endpoint_slice, pod, service
@@ -23,7 +23,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 COREFILE = "kubectl -n kube-system get configmap coredns -o yaml"
 SHOW_ALIAS = "kubectl get service alias -o yaml"

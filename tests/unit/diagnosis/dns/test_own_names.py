@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup, is_known_name
-from podwire.emulator.diagnosis.core.model.attempt import Lookup
+from podwire.diagnosis.core.dns.lookups import explain_lookup, is_known_name
+from podwire.diagnosis.core.model.attempt import Lookup
 from tests.support.diagnosis.dns import DNS_IP, answer, dns_cluster, resolver, review
 from tests.support.diagnosis.edits import Delete, edited
 from tests.support.diagnosis.evidence import Fields, service
@@ -25,7 +25,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 NAME, TARGET = "shop.example", "ledger.default.svc.cluster.local"
 LEDGER = service("ledger")

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.dns import server
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.dns import server
+from podwire.diagnosis.core.model.finding import Depth
 from tests.support.diagnosis.dns import (
     DNS_IP,
     DNS_POD_IP,
@@ -40,7 +40,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 SERVICE = "Service/kube-system/kube-dns"
 COREFILE = "ConfigMap/kube-system/coredns"

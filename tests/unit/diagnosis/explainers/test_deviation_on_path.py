@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
-from podwire.emulator.diagnosis.core.history.recent_outages import with_outages
-from podwire.emulator.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.explainers.provenance import explain_deviation
+from podwire.diagnosis.core.history.recent_outages import with_outages
+from podwire.diagnosis.core.model.finding import FindingKind
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.evidence import mismatch, route
 from tests.support.diagnosis.journal import NOW, commands

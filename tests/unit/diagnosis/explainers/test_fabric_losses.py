@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.fabric_losses import explain_in_fabric
-from podwire.emulator.diagnosis.core.model.attempt import Client
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind, about_machine
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.obstacles.fabric import Fabric
+from podwire.diagnosis.core.explainers.fabric_losses import explain_in_fabric
+from podwire.diagnosis.core.model.attempt import Client
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.obstacles.fabric import Fabric
 from podwire.emulator.kube.client.announcements import ANNOUNCED, ANNOUNCEMENT, Announcement
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.topology import Machine, Segment, Topology

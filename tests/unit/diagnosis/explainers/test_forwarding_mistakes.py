@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.datapath.hops import Hop, first_cycle, hops_of
-from podwire.emulator.diagnosis.core.explainers.forwarding_mistakes import explain_forwarding
-from podwire.emulator.diagnosis.core.explainers.graph_losses import explain_in_graph
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.datapath.hops import Hop, first_cycle, hops_of
+from podwire.diagnosis.core.explainers.forwarding_mistakes import explain_forwarding
+from podwire.diagnosis.core.explainers.graph_losses import explain_in_graph
+from podwire.diagnosis.core.model.finding import Depth
 from podwire.emulator.net.graphs.graph import Graph
 from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.evidence import GATEWAY_IP, route

@@ -6,12 +6,12 @@ from itertools import pairwise
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
+from podwire.diagnosis.core.explainers.kernel_losses import (
     explain_duplicate,
     explain_loss,
     explain_stopped,
 )
-from podwire.emulator.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
 from podwire.emulator.net.topology import ActiveFault
 from tests.support.diagnosis import evidence as build

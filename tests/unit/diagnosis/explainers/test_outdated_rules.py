@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.outdated_rules import (
+from podwire.diagnosis.core.explainers.outdated_rules import (
     explain_outdated,
     explain_outdated_policy,
 )
@@ -29,8 +29,8 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.attempt import Exchange
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 WEB_IP = "10.244.1.1"
 ROUTED = step("route", route=route("0.0.0.0/0"))

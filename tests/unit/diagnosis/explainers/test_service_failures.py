@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.explainers.service_failures import (
+from podwire.diagnosis.core.explainers.service_failures import (
     explain_other_family,
     explain_services,
     judged,
@@ -41,8 +41,8 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Attempt, Exchange
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Attempt, Exchange
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB_IP, PROXY_IP = "10.244.1.1", "10.244.0.7"
 # A pod without listeners, and its EndpointSlice.

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core.changes.listing import with_changes
-from podwire.emulator.diagnosis.core.explainers.symptoms import describe
-from podwire.emulator.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.changes.listing import with_changes
+from podwire.diagnosis.core.explainers.symptoms import describe
+from podwire.diagnosis.core.model.finding import Depth
 from tests.support.diagnosis import packets
 
 

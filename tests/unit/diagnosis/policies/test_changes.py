@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.policies.drops import explain_drop
-from podwire.emulator.diagnosis.core.policies.side_effects import RECENT_S, check_side_effects
+from podwire.diagnosis.core.policies.drops import explain_drop
+from podwire.diagnosis.core.policies.side_effects import RECENT_S, check_side_effects
 from tests.support.diagnosis.dns import dns_cluster
 from tests.support.diagnosis.evidence import Fields, pod, service
 from tests.support.diagnosis.journal import AGE_S, journal
@@ -30,8 +30,8 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.finding import Finding
 
 DENY_ALL = policy("deny-all", "")
 CLIENT = client_pod()

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.networkpolicy.core.flows import End, Flow
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, explain_drop, is_intended
-from podwire.emulator.diagnosis.core.policies.evaluation import end_at, is_allowed, policies_of
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.policies.drops import dropped_flow, explain_drop, is_intended
+from podwire.diagnosis.core.policies.evaluation import end_at, is_allowed, policies_of
 from tests.support.diagnosis.dns import DNS_POD_IP, dns_cluster, dns_pod
 from tests.support.diagnosis.evidence import (
     API_SERVER_IP,
@@ -56,9 +56,9 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Client, Exchange
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Client, Exchange
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB_IP = "10.244.1.1"
 PROXY = POD_CLIENT._replace(ip="10.244.0.7", pod="proxy")

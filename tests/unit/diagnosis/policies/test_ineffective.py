@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.policies.ineffective import (
+from podwire.diagnosis.core.policies.ineffective import (
     check_policies,
     explain_not_blocked,
     policy_notes,
@@ -39,8 +39,8 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB_IP = "10.244.1.1"
 FLANNEL: Fields = {"network": "flannel", "node_state": {}}

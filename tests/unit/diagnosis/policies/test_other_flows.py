@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Client
-from podwire.emulator.diagnosis.core.policies.drops import explain_drop, is_intended
-from podwire.emulator.diagnosis.core.policies.evaluation import end_at
-from podwire.emulator.diagnosis.core.policies.needs import denied_dns_queries, why_needed
-from podwire.emulator.diagnosis.core.policies.side_effects import check_side_effects
+from podwire.diagnosis.core.model.attempt import Client
+from podwire.diagnosis.core.policies.drops import explain_drop, is_intended
+from podwire.diagnosis.core.policies.evaluation import end_at
+from podwire.diagnosis.core.policies.needs import denied_dns_queries, why_needed
+from podwire.diagnosis.core.policies.side_effects import check_side_effects
 from tests.support.diagnosis.dns import dns_cluster
 from tests.support.diagnosis.edits import edited, with_field
 from tests.support.diagnosis.evidence import (
@@ -37,7 +37,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 CLIENT, OTHER = client_pod(), pod("other", ip="10.244.0.33")
 WITH_ROLE = client_pod(labels={"app": "client", "role": "shop"})

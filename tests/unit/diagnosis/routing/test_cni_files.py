@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.routing.sandboxes import check_cni_files, unconnected_pods
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.routing.sandboxes import check_cni_files, unconnected_pods
 from tests.support.diagnosis.evidence import cluster, node, pod, route
 from tests.support.diagnosis.services import event
 

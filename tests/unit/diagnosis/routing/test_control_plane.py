@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles
-from podwire.emulator.diagnosis.core.routing.control_plane import failed_programs
+from podwire.diagnosis.core.obstacles.survey import obstacles
+from podwire.diagnosis.core.routing.control_plane import failed_programs
 from tests.support.diagnosis.evidence import cluster
 
 EXITED = {"state": "failed", "problem": "keeps exiting", "advice": "Read", "command": "logs"}

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.obstacles.survey import obstacles
 from tests.support.diagnosis.evidence import (
     api_object,
     cluster,

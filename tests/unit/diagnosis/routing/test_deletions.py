@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.routing.deletions import discarded_subnets, removal_at
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.routing.deletions import discarded_subnets, removal_at
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis.evidence import Fields, mismatch, route
 from tests.support.diagnosis.packets import NODE_0, NODE_1, NODE_1_IP, WEB_IP, deviating, scene
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Removal
+    from podwire.diagnosis.core.model.finding import Removal
 
 
 def added_route(prefix: str, **fields: Any) -> Fields:

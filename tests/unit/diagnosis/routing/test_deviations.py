@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 
 from podwire import Depth, Finding
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.routing.deviations import (
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.routing.deviations import (
     describe,
     deviations_at,
     obstacle_for,
     sentence,
 )
-from podwire.emulator.diagnosis.core.routing.mismatches import mismatches
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.routing.mismatches import mismatches
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis.evidence import (
     cluster,
     machine,

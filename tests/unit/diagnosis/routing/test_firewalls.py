@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.routing.firewalls import blocking_firewalls
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.routing.firewalls import blocking_firewalls
 from tests.support.diagnosis.evidence import cluster, node, session
 from tests.support.diagnosis.journal import commands
 from tests.support.diagnosis.obstacles import facts, names

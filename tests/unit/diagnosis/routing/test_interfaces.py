@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.routing.interfaces import failed_interfaces, lost_carriers
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.routing.interfaces import failed_interfaces, lost_carriers
 from podwire.emulator.net.topology import MANAGEMENT
 from tests.support.diagnosis.evidence import (
     cluster,

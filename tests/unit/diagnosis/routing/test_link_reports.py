@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.routing.link_reports import reported_links
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.routing.link_reports import reported_links
 from tests.support.diagnosis.evidence import cluster, device, machine, node, topology
 from tests.support.diagnosis.obstacles import facts, names, obstacle
 

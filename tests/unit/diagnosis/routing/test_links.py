@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.routing import detours
-from podwire.emulator.diagnosis.core.routing.links import failed_links, in_link_order
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.routing import detours
+from podwire.diagnosis.core.routing.links import failed_links, in_link_order
 from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
 from podwire.emulator.net.topology import ActiveFault, Topology
 from tests.support.diagnosis.evidence import (

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from podwire import Depth
+from podwire.cluster.client.outages import ended
+from podwire.cluster.state.start_records import Container
+from podwire.diagnosis.core.diffs.layout import remedy_lines
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.obstacles.survey import obstacles
 from podwire.emulator.base.tls.failures import TlsFailure
-from podwire.emulator.cluster.client.outages import ended
-from podwire.emulator.cluster.state.start_records import Container
-from podwire.emulator.diagnosis.core.diffs.layout import remedy_lines
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles
 from podwire.emulator.net.topology import Topology
 from tests.support.diagnosis.evidence import cluster, machine, node_object, topology
 from tests.support.diagnosis.obstacles import causes_of, facts

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles
-from podwire.emulator.diagnosis.core.routing.membership import connected_parts, splits
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.obstacles.survey import obstacles
+from podwire.diagnosis.core.routing.membership import connected_parts, splits
 from tests.support.diagnosis.evidence import (
     cluster,
     daemon_fault,

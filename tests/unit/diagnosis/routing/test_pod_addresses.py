@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles, why_ambiguous
-from podwire.emulator.diagnosis.core.routing.sandboxes import unconnected_pods
-from podwire.emulator.diagnosis.core.routing.subnets import exhausted_range, shared_subnets
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.obstacles.survey import obstacles, why_ambiguous
+from podwire.diagnosis.core.routing.sandboxes import unconnected_pods
+from podwire.diagnosis.core.routing.subnets import exhausted_range, shared_subnets
 from tests.support.diagnosis.evidence import api_object, cluster, node, pod
 from tests.support.diagnosis.journal import journal
 from tests.support.diagnosis.obstacles import facts, member_list, obstacle

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.diagnosis.core.obstacles.survey import why_unreachable
+from podwire.diagnosis.core.obstacles.survey import why_unreachable
 from tests.support.diagnosis.evidence import cluster, impaired_link, node, session
 
 DOWN = session("node-2", up=False, state="Connect")

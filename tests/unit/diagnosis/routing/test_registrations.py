@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core.routing.registrations import check_registrations
+from podwire.diagnosis.core.routing.registrations import check_registrations
 from tests.support.diagnosis.evidence import cluster, machine, node_object, topology
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Flow
-from podwire.emulator.diagnosis.core.routing.relevance import matters, witnesses
-from podwire.emulator.diagnosis.core.views.places import place_at
+from podwire.diagnosis.core.model.attempt import Flow
+from podwire.diagnosis.core.routing.relevance import matters, witnesses
+from podwire.diagnosis.core.views.places import place_at
 from tests.support.diagnosis.evidence import Fields, mismatch, route, session
 from tests.support.diagnosis.packets import (
     CLIENT_IP,

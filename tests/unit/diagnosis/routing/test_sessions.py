@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire import Depth
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks, Obstacle
-from podwire.emulator.diagnosis.core.routing.sessions import failed_sessions
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.routing.sessions import failed_sessions
 from podwire.emulator.host.control.wants import DISABLED
 from podwire.emulator.net.topology import Topology
 from tests.support.diagnosis.evidence import cluster, machine, node, node_object, session, topology

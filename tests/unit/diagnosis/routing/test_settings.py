@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from podwire import Depth, Subject
-from podwire.emulator.diagnosis.core.model.obstacle import Breaks
-from podwire.emulator.diagnosis.core.obstacles.survey import obstacles, why_disconnected
-from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
+from podwire.diagnosis.core.model.obstacle import Breaks
+from podwire.diagnosis.core.obstacles.survey import obstacles, why_disconnected
+from podwire.diagnosis.core.routing.settings import check_unapplied
 from tests.support.diagnosis.evidence import cluster, node, pod, pod_namespace, session
 from tests.support.diagnosis.obstacles import facts, names
 

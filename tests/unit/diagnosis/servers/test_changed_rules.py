@@ -7,20 +7,20 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.model.attempt import Destination, Lookup, Response
-from podwire.emulator.diagnosis.core.servers.alternatives import (
+from podwire.diagnosis.core.model.attempt import Destination, Lookup, Response
+from podwire.diagnosis.core.servers.alternatives import (
     Alternative,
     Stage,
     alternatives,
     by_undo,
 )
-from podwire.emulator.diagnosis.core.servers.former_hosts import why_host_is_gone
-from podwire.emulator.diagnosis.core.servers.handling import ROUTE, at_ingress
-from podwire.emulator.diagnosis.core.servers.responses import check_members
-from podwire.emulator.diagnosis.core.servers.verdicts import is_retargeted
-from podwire.emulator.diagnosis.core.services.gateways import gateway_finding
-from podwire.emulator.diagnosis.core.services.ingresses import class_problem
-from podwire.emulator.diagnosis.core.services.moved_pods import with_moved_pods
+from podwire.diagnosis.core.servers.former_hosts import why_host_is_gone
+from podwire.diagnosis.core.servers.handling import ROUTE, at_ingress
+from podwire.diagnosis.core.servers.responses import check_members
+from podwire.diagnosis.core.servers.verdicts import is_retargeted
+from podwire.diagnosis.core.services.gateways import gateway_finding
+from podwire.diagnosis.core.services.ingresses import class_problem
+from podwire.diagnosis.core.services.moved_pods import with_moved_pods
 from podwire.emulator.kube.changes.records import key_of, settings_of
 from podwire.emulator.kube.gateway.reasons import why_no_parent
 from podwire.emulator.kube.gateway.references import GatewaySnapshot
@@ -40,7 +40,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 URL = Destination("http://shop.test/", "shop.test", 80, "tcp", "http", "/")
 ADDRESS = "192.0.2.1"

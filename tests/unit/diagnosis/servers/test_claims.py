@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.servers.claims import check_claims, explain_captured
+from podwire.diagnosis.core.servers.claims import check_claims, explain_captured
 from tests.support.diagnosis.edits import START, annotated, created, edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, service
 from tests.support.diagnosis.servers import ADMIN_IP, WEB_IP, admin_pod, admin_service, site

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Destination
-from podwire.emulator.diagnosis.core.servers.former_listeners import why_listener_is_gone
+from podwire.diagnosis.core.model.attempt import Attempt, Destination
+from podwire.diagnosis.core.servers.former_listeners import why_listener_is_gone
 from tests.support.diagnosis.edits import annotated, edited
 from tests.support.diagnosis.evidence import Fields, service
 from tests.support.diagnosis.servers import EDGE_IP, URL, edge, route, site
@@ -16,7 +16,7 @@ from tests.support.diagnosis.services import POD_CLIENT, about, finding
 from tests.support.gateways import GROUP, listener
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 CLOSED = finding("service-port", "Service/edge", "It has no port 80.", "Add it.")
 NO_RULE = finding("gateway-no-rule", f"Gateway.{GROUP}/edge", "It has no listener.", "Add one.")

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.servers.certificates import why_wrong_certificate
-from podwire.emulator.diagnosis.core.servers.conflicts import MAX_SUSPECTS, check_servers
-from podwire.emulator.diagnosis.core.servers.handling import (
+from podwire.diagnosis.core.servers.certificates import why_wrong_certificate
+from podwire.diagnosis.core.servers.conflicts import MAX_SUSPECTS, check_servers
+from podwire.diagnosis.core.servers.handling import (
     Handling,
     at_gateway,
     at_ingress,
     at_service,
     host_rank,
 )
-from podwire.emulator.diagnosis.core.servers.redirects import is_loop, loop_finding, redirected
+from podwire.diagnosis.core.servers.redirects import is_loop, loop_finding, redirected
 from tests.support.diagnosis.edits import START, Delete, annotated, created, edited, with_field
 from tests.support.diagnosis.evidence import (
     Fields,

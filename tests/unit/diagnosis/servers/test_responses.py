@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Attempt, Exchange, Response
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.servers.responses import (
+from podwire.diagnosis.core.model.attempt import Attempt, Exchange, Response
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.servers.responses import (
     check_members,
     has_other_content,
     is_error,

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.servers.translations import diverted
+from podwire.diagnosis.core.servers.translations import diverted
 from tests.support.diagnosis.evidence import Fields, daemon_fault
 from tests.support.diagnosis.packets import NODE_0, rule, step
 from tests.support.diagnosis.servers import ADMIN_IP, WEB_IP, site
 from tests.support.diagnosis.services import CLUSTER_IP, about, attempt, client_pod, probe
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Exchange
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Exchange
+    from podwire.diagnosis.core.model.finding import Finding
 
 ADMIN, WEB = ("node-0", "cni-admin"), ("node-1", "cni-web-1")
 DNAT = rule("DNAT", table="nat", chain="PREROUTING")

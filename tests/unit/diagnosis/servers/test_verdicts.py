@@ -7,21 +7,21 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Destination, Exchange, Response
-from podwire.emulator.diagnosis.core.model.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.servers.alternatives import (
+from podwire.diagnosis.core.model.attempt import Destination, Exchange, Response
+from podwire.diagnosis.core.model.finding import Depth, Finding
+from podwire.diagnosis.core.servers.alternatives import (
     MAX_ALTERNATIVES,
     Alternative,
     alternatives,
     stage_of,
 )
-from podwire.emulator.diagnosis.core.servers.verdicts import (
+from podwire.diagnosis.core.servers.verdicts import (
     added_backend,
     blame,
     compare,
     may_be_misrouted,
 )
-from podwire.emulator.diagnosis.core.services.membership import TOGETHER_S
+from podwire.diagnosis.core.services.membership import TOGETHER_S
 from podwire.emulator.kube.gateway.tracing import Decision
 from tests.support.diagnosis.edits import START, Delete, annotated, created, edited, with_field
 from tests.support.diagnosis.evidence import Fields, api_object, pod, service
@@ -44,7 +44,7 @@ from tests.support.diagnosis.services import about, attempt, finding, ingress, w
 from tests.support.gateways import backend, filter_of, rule
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 TO_ADMIN = ingress(backend="admin")
 CATCH_ALL = ingress("rest", host="", backend="admin")

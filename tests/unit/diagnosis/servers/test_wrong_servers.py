@@ -6,18 +6,18 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.attempt import Destination, Exchange
-from podwire.emulator.diagnosis.core.model.finding import Subject
-from podwire.emulator.diagnosis.core.servers.certificates import why_wrong_certificate
-from podwire.emulator.diagnosis.core.servers.claims import captured
-from podwire.emulator.diagnosis.core.servers.conflicts import MAX_SUSPECTS, check_servers
-from podwire.emulator.diagnosis.core.servers.handling import at_ingress
-from podwire.emulator.diagnosis.core.servers.redirects import redirected, url_text
-from podwire.emulator.diagnosis.core.servers.responses import has_other_content, with_disagreement
-from podwire.emulator.diagnosis.core.services.applications import is_stranger
-from podwire.emulator.diagnosis.core.services.checks import check
-from podwire.emulator.diagnosis.core.services.membership import why_endpoint
-from podwire.emulator.diagnosis.core.services.standby import has_only_local_clients, may_be_standby
+from podwire.diagnosis.core.model.attempt import Destination, Exchange
+from podwire.diagnosis.core.model.finding import Subject
+from podwire.diagnosis.core.servers.certificates import why_wrong_certificate
+from podwire.diagnosis.core.servers.claims import captured
+from podwire.diagnosis.core.servers.conflicts import MAX_SUSPECTS, check_servers
+from podwire.diagnosis.core.servers.handling import at_ingress
+from podwire.diagnosis.core.servers.redirects import redirected, url_text
+from podwire.diagnosis.core.servers.responses import has_other_content, with_disagreement
+from podwire.diagnosis.core.services.applications import is_stranger
+from podwire.diagnosis.core.services.checks import check
+from podwire.diagnosis.core.services.membership import why_endpoint
+from podwire.diagnosis.core.services.standby import has_only_local_clients, may_be_standby
 from podwire.emulator.userland.ingress.core.rules import PREFIX, external_port
 from tests.support.diagnosis.evidence import Fields, pod, service
 from tests.support.diagnosis.services import (

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY
-from podwire.emulator.diagnosis.core.services import addresses
-from podwire.emulator.diagnosis.core.services.addresses import Frontend
-from podwire.emulator.diagnosis.core.services.wrong_ports import wrong_node_port, wrong_service_port
+from podwire.diagnosis.core.services import addresses
+from podwire.diagnosis.core.services.addresses import Frontend
+from podwire.diagnosis.core.services.wrong_ports import wrong_node_port, wrong_service_port
 from podwire.emulator.net.addr import parse_ip
 from tests.support.diagnosis.evidence import Fields, listener, machine, service
 from tests.support.diagnosis.services import (
@@ -32,7 +32,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 USE_A_NODE_PORT = (
     "Use the nodePort of a NodePort or LoadBalancer Service; see: kubectl get services -A"

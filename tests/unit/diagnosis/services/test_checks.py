@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.checks import check
-from podwire.emulator.diagnosis.core.services.gateways import check_gateways, gateway_finding
-from podwire.emulator.diagnosis.core.services.proxy_pods import backends, is_needed
+from podwire.diagnosis.core.services.checks import check
+from podwire.diagnosis.core.services.gateways import check_gateways, gateway_finding
+from podwire.diagnosis.core.services.proxy_pods import backends, is_needed
 from podwire.emulator.host.control.reasons import Reason
 from tests.support import gateways
 from tests.support.diagnosis.evidence import Fields, endpoint_slice, pod, service
@@ -27,7 +27,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 
 def report(*objects: Fields, **fields: Any) -> list[str]:

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.services import sockets
-from podwire.emulator.diagnosis.core.services.images import missing_image
-from podwire.emulator.diagnosis.core.services.listeners import (
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.services import sockets
+from podwire.diagnosis.core.services.images import missing_image
+from podwire.diagnosis.core.services.listeners import (
     headless_port,
     why_closed,
 )
-from podwire.emulator.diagnosis.core.services.target_ports import port_problem, why_endpoint_closed
-from podwire.emulator.diagnosis.core.views.objects import endpoints_of
+from podwire.diagnosis.core.services.target_ports import port_problem, why_endpoint_closed
+from podwire.diagnosis.core.views.objects import endpoints_of
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from tests.support.diagnosis.evidence import Fields, listener, pod, service
 from tests.support.diagnosis.services import (
@@ -31,7 +31,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB_IP = "10.244.1.1"
 DESCRIBE = "kubectl describe service web"

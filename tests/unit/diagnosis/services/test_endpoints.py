@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.services.endpoints import why_no_endpoints
 from tests.support.diagnosis.evidence import Fields, endpoint, endpoint_slice, pod, service
 from tests.support.diagnosis.services import (
     DELETED,
@@ -25,7 +25,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 WEB = service("web")
 MANUAL = service("web", selector=None)

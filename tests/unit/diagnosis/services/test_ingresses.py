@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.ingress_backends import (
+from podwire.diagnosis.core.services.ingress_backends import (
     backend_mismatch,
     why_tls_is_used,
 )
-from podwire.emulator.diagnosis.core.services.ingresses import (
+from podwire.diagnosis.core.services.ingresses import (
     class_problem,
     why_no_address,
     why_request_failed,
@@ -37,7 +37,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 SHOW = "see: kubectl get ingress shop -o yaml"
 BACKEND = "/spec/rules/0/http/paths/0/backend/service"

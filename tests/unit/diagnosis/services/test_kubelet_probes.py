@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.history import lapses
-from podwire.emulator.diagnosis.core.services.checks import check
+from podwire.diagnosis.core.history import lapses
+from podwire.diagnosis.core.services.checks import check
 from podwire.emulator.kube.client.meta import parse_time
 from tests.support.diagnosis.evidence import Fields, listener, pod, service
 from tests.support.diagnosis.services import cluster_with, event
@@ -15,8 +15,8 @@ from tests.support.diagnosis.services import cluster_with, event
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.finding import Finding
 
 STARTED = "2026-01-01T00:00:00Z"
 PORT_80 = {"tcpSocket": {"port": 80}}

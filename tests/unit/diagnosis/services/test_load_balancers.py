@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.diagnosis.core.changes.listing import with_changes
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.services import traffic
+from podwire.diagnosis.core.changes.listing import with_changes
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.services import traffic
 from podwire.emulator.kube.changes.records import key_of, settings_of
 from podwire.emulator.kube.client.announcements import ANNOUNCEMENT, Announcement
 from tests.support.diagnosis.evidence import Fields, api_object, machine, service, topology
@@ -32,8 +32,8 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.attempt import Client
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.attempt import Client
+    from podwire.diagnosis.core.model.finding import Finding
 
 
 def foreign(name: str = "web", **fields: Any) -> Fields:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.moved_pods import with_moved_pods
+from podwire.diagnosis.core.services.moved_pods import with_moved_pods
 from tests.support.diagnosis.calls import CRASHED
 from tests.support.diagnosis.edits import Delete, annotated, edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, api_object, node_object, pod, service
@@ -28,7 +28,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
 
 LOCAL = service("web", internalTrafficPolicy="Local")
 EXTERNAL = service("web", externalTrafficPolicy="Local", ports=[port(80, nodePort=30080)])

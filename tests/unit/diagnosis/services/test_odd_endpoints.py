@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.applications import is_stranger
-from podwire.emulator.diagnosis.core.services.membership import why_endpoint
+from podwire.diagnosis.core.services.applications import is_stranger
+from podwire.diagnosis.core.services.membership import why_endpoint
 from tests.support.diagnosis.edits import START, annotated, created, edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, api_object, endpoint_slice, pod, service
 from tests.support.diagnosis.policies import calico_policy, policy

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.model.finding import Depth
-from podwire.emulator.diagnosis.core.services.pods import is_ready, why_not_ready
+from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.services.pods import is_ready, why_not_ready
 from podwire.emulator.net.faults import LinkFault, ProcessFault, Target
 from podwire.emulator.net.topology import ActiveFault
 from tests.support.diagnosis.evidence import Fields, listener, node_object, pod

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.checks import check
+from podwire.diagnosis.core.services.checks import check
 from podwire.emulator.kube.client.meta import parse_time
 from tests.support.diagnosis.evidence import Fields, pod
 from tests.support.diagnosis.services import cluster_with

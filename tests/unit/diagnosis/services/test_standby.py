@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.standby import has_only_local_clients, may_be_standby
+from podwire.diagnosis.core.services.standby import has_only_local_clients, may_be_standby
 from tests.support.diagnosis.edits import edited, owned, with_field
 from tests.support.diagnosis.evidence import Fields, pod, service
 from tests.support.diagnosis.servers import WEB_IP, site
@@ -22,7 +22,7 @@ from tests.support.diagnosis.services import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 READY = owned(web_pod())
 UNREADY = owned(web_pod(2, ready=False))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.diagnosis.core.services.images import (
+from podwire.diagnosis.core.services.images import (
     check_stand_ins,
     missing_image,
     stand_in_notes,
@@ -19,7 +19,7 @@ from tests.support.diagnosis.servers import WEB_IP, site
 from tests.support.diagnosis.services import NODE_0_IP, about, attempt, finding, probe, web_pod
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.model.finding import Finding
     from tests.support.diagnosis.evidence import Fields
 
 

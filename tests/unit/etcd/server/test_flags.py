@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.cli.main import main
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
-from podwire.emulator.cli.main import main
 from podwire.etcd.core.identity import derive_ids
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 from podwire.etcd.server.flags import names, read
@@ -217,7 +217,7 @@ def test_the_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_the_log_is_written_to_the_given_outputs(tmp_path: Path) -> None:
-    from podwire.emulator.cli.components import etcd as verb
+    from podwire.cli.components import etcd as verb
 
     root = logging.getLogger()
     before, level = root.handlers[:], root.level

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.components.etcd import faults_of
+from podwire.cluster.components.etcd import faults_of
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server import space, storage

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.testing.attached.child_kubeconfig import Redirection, redirect
+from podwire.testing.attached.child_kubeconfig import Redirection, redirect
 
 ADMIN = KubeConfig("https://own.test", token="admin")
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.attached.entries import (
+from podwire.testing.attached.entries import (
     DEFINITIONS,
     NAMESPACES,
     Created,
@@ -19,7 +19,7 @@ from podwire.emulator.testing.attached.entries import (
     is_needed,
     undo_order,
 )
-from podwire.emulator.testing.attached.ledger import Ledger
+from podwire.testing.attached.ledger import Ledger
 from tests.support.builders import pod
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.testing.attached.keeping import (
+from podwire.testing.attached.keeping import (
     CLAIM,
     Candidate,
     doubts_about,
@@ -15,7 +15,7 @@ from podwire.emulator.testing.attached.keeping import (
     reasons_to_keep,
     work_of_children,
 )
-from podwire.emulator.testing.attached.writers import (
+from podwire.testing.attached.writers import (
     LAST_APPLIED,
     with_applied_values,
     with_write,

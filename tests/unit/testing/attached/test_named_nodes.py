@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.testing.attached.named_nodes import missing_nodes
+from podwire.testing.attached.named_nodes import missing_nodes
 
 COMPOSE = ("kube-0", "kube-1")
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.kube.client.rest import RawResponse
-from podwire.emulator.testing.attached.ledger import Ledger
-from podwire.emulator.testing.attached.recorder import Recorder
-from podwire.emulator.testing.attached.requests import Write, write_of
+from podwire.testing.attached.ledger import Ledger
+from podwire.testing.attached.recorder import Recorder
+from podwire.testing.attached.requests import Write, write_of
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.cluster.spec.options import ClusterOptions
-from podwire.emulator.testing.attached.shape import mismatches
+from podwire.cluster.spec.options import ClusterOptions
+from podwire.testing.attached.shape import mismatches
 
 STATUS = {"name": "demo", "nodes": [{}, {}], "network": "calico", "controlplane": {}}
 STARTED = ClusterOptions(name="demo", nodes=2, network="calico", rbac=True)

@@ -10,20 +10,20 @@ from hypothesis import strategies as st
 from podwire.emulator.base import linux
 from podwire.emulator.net.wire.tcp import ACK
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
-from podwire.emulator.testing.journal import Journal
-from podwire.emulator.testing.messages.entries import Entry, entries_of
-from podwire.emulator.testing.messages.history import History, Loss, Message
-from podwire.emulator.testing.messages.lookups import Lookups
-from podwire.emulator.testing.messages.pods import Pod
-from podwire.emulator.testing.messages.selection import (
+from podwire.testing.journal import Journal
+from podwire.testing.messages.entries import Entry, entries_of
+from podwire.testing.messages.history import History, Loss, Message
+from podwire.testing.messages.lookups import Lookups
+from podwire.testing.messages.pods import Pod
+from podwire.testing.messages.selection import (
     MAX_ENTRIES,
     folded,
     select,
     with_single_gaps_filled,
 )
-from podwire.emulator.testing.messages.streams import End, Streams
-from podwire.emulator.testing.messages.text import complete_lines, short_lines
-from podwire.emulator.testing.messages.timescale import Block, Timescale
+from podwire.testing.messages.streams import End, Streams
+from podwire.testing.messages.text import complete_lines, short_lines
+from podwire.testing.messages.timescale import Block, Timescale
 
 NAMES = {"10.0.0.1": "service/db"}
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.testing.messages.preview import MAX_LENGTH, SecretHeaders, continues, preview
+from podwire.testing.messages.preview import MAX_LENGTH, SecretHeaders, continues, preview
 
 REQUEST = (
     b"PUT /a HTTP/1.1\r\nHost: x\r\nauthorization: Bearer hunter2\r\nCookie: id=hunter2\r\n\r\nbody"

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import UsageError
-from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.anchors import Aimer, AnchorFinder
-from podwire.emulator.testing.search.core.generator import Targets
-from podwire.emulator.testing.search.core.neighbors import MAX_NEIGHBORS, Neighbor, neighbors
-from podwire.emulator.testing.search.core.scope import Scope
-from podwire.emulator.testing.search.core.steps import Anchor, Line, Step
-from podwire.emulator.testing.search.replay_file import Replay, read_replay
+from podwire.testing.schedule import read_timetable
+from podwire.testing.search.core.anchors import Aimer, AnchorFinder
+from podwire.testing.search.core.generator import Targets
+from podwire.testing.search.core.neighbors import MAX_NEIGHBORS, Neighbor, neighbors
+from podwire.testing.search.core.scope import Scope
+from podwire.testing.search.core.steps import Anchor, Line, Step
+from podwire.testing.search.replay_file import Replay, read_replay
 
 if TYPE_CHECKING:
     from pathlib import Path

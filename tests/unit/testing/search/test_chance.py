@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from podwire.emulator.testing.search.core.chance import MAX_RUNS, REPEATS, Budget, Trials
-from podwire.emulator.testing.search.core.guide import Choice
-from podwire.emulator.testing.search.core.shrinker import shrink
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
-from podwire.emulator.testing.search.realtime.conclusion import Conclusion
-from podwire.emulator.testing.search.result import FAILS_WITHOUT_FAULTS, Result
-from podwire.emulator.testing.search.runs import Run
+from podwire.testing.search.core.chance import MAX_RUNS, REPEATS, Budget, Trials
+from podwire.testing.search.core.guide import Choice
+from podwire.testing.search.core.shrinker import shrink
+from podwire.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.realtime.conclusion import Conclusion
+from podwire.testing.search.result import FAILS_WITHOUT_FAULTS, Result
+from podwire.testing.search.runs import Run
 from tests.support.search_outcomes import outcome_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable
 
-    from podwire.emulator.testing.search.core.shrinker import Schedule
-    from podwire.emulator.testing.search.realtime.pool import RealPool
-    from podwire.emulator.testing.search.runs import Outcome
+    from podwire.testing.search.core.shrinker import Schedule
+    from podwire.testing.search.realtime.pool import RealPool
+    from podwire.testing.search.runs import Outcome
 
 SEEDS = range(100)
 AMPLE = Budget(MAX_RUNS, seconds=1000)

@@ -7,10 +7,10 @@ import random
 
 import pytest
 
-from podwire.emulator.testing.search.core import classics, coverage
-from podwire.emulator.testing.search.core.generator import Targets, draw_step, draw_steps
-from podwire.emulator.testing.search.core.scope import Arguments, Scope
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.core import classics, coverage
+from podwire.testing.search.core.generator import Targets, draw_step, draw_steps
+from podwire.testing.search.core.scope import Arguments, Scope
+from podwire.testing.search.core.steps import MS, SECOND, Step
 
 KINDS = ("cut", "hang", "crash")
 WEB = Targets(

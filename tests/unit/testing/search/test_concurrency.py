@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search.core.concurrency import (
+from podwire.testing.search.core.concurrency import (
     MAX_RUNS,
     Resources,
     Usage,
@@ -16,12 +16,12 @@ from podwire.emulator.testing.search.core.concurrency import (
     may_start,
     run_limit,
 )
-from podwire.emulator.testing.search.core.guide import Choice
-from podwire.emulator.testing.search.realtime import pool as pool_module
-from podwire.emulator.testing.search.realtime.host_load import IdleCpus, find_resources
-from podwire.emulator.testing.search.realtime.pool import RealPool
-from podwire.emulator.testing.search.realtime.reaper import Finished, Phase
-from podwire.emulator.testing.search.runs import Outcome, Run
+from podwire.testing.search.core.guide import Choice
+from podwire.testing.search.realtime import pool as pool_module
+from podwire.testing.search.realtime.host_load import IdleCpus, find_resources
+from podwire.testing.search.realtime.pool import RealPool
+from podwire.testing.search.realtime.reaper import Finished, Phase
+from podwire.testing.search.runs import Outcome, Run
 from tests.support.search_outcomes import outcome_of
 
 if TYPE_CHECKING:

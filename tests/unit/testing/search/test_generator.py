@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.search.core.generator import (
+from podwire.testing.search.core.generator import (
     DISRUPTIONS,
     NEED_MACHINES,
     PROGRAM_STOPS,
@@ -22,7 +22,7 @@ from podwire.emulator.testing.search.core.generator import (
     pick,
     read_kinds,
 )
-from podwire.emulator.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.core.steps import SECOND, Step
 from tests.support.scripted_random import TINY, Script, nth
 
 LINK_FAULTS = ["cut", "one_way", "loss", "delay"]

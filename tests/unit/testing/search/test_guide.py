@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
-from podwire.emulator.testing.search.core.reactor import Guidance
-from podwire.emulator.testing.search.core.steps import Step
+from podwire.testing.search.core.guide import Choice, Guide, Hits
+from podwire.testing.search.core.reactor import Guidance
+from podwire.testing.search.core.steps import Step
 from tests.support.scripted_random import Script, nth
 
 LOOP, OTHER, HANDLER, RETRY, DEEP = (("app.py", line) for line in range(1, 6))

@@ -2,7 +2,7 @@
 
 import ast
 
-from podwire.emulator.testing.search.core.label_calls import SearchedTest, labels_in
+from podwire.testing.search.core.label_calls import SearchedTest, labels_in
 
 
 def labels(source: str, *classes: str) -> list[str]:

@@ -10,24 +10,24 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.plugin.search_options import read_budget_s, read_seed, read_shard
-from podwire.emulator.testing.search import backlog, explorer, summary
-from podwire.emulator.testing.search.core.generator import Targets
-from podwire.emulator.testing.search.core.guide import Choice, Guide, Hits
-from podwire.emulator.testing.search.core.label_calls import SearchedTest
-from podwire.emulator.testing.search.core.scope import Scope
-from podwire.emulator.testing.search.core.shards import Shard
-from podwire.emulator.testing.search.core.steps import Step
-from podwire.emulator.testing.search.extent import Extent
-from podwire.emulator.testing.search.packages import source_paths
-from podwire.emulator.testing.search.runs import Outcome, Run
-from podwire.emulator.testing.search.tally import Tally
+from podwire.testing.plugin.search_options import read_budget_s, read_seed, read_shard
+from podwire.testing.search import backlog, explorer, summary
+from podwire.testing.search.core.generator import Targets
+from podwire.testing.search.core.guide import Choice, Guide, Hits
+from podwire.testing.search.core.label_calls import SearchedTest
+from podwire.testing.search.core.scope import Scope
+from podwire.testing.search.core.shards import Shard
+from podwire.testing.search.core.steps import Step
+from podwire.testing.search.extent import Extent
+from podwire.testing.search.packages import source_paths
+from podwire.testing.search.runs import Outcome, Run
+from podwire.testing.search.tally import Tally
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable
     from pathlib import Path
 
-    from podwire.emulator.testing.search.result import Result
+    from podwire.testing.search.result import Result
 
 CALM = {("app.py", line): Hits((0, line), times=10, is_served=True) for line in range(1, 13)}
 PASSED = Outcome("", False, "", (), (1.0,), 1.0, (), (), CALM, {}, frozenset(), False, False)

@@ -8,10 +8,10 @@ import random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps
-from podwire.emulator.testing.search.core.neighbors import MAX_NEIGHBORS, Neighbor, neighbors
-from podwire.emulator.testing.search.core.scope import Scope
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_steps
+from podwire.testing.search.core.neighbors import MAX_NEIGHBORS, Neighbor, neighbors
+from podwire.testing.search.core.scope import Scope
+from podwire.testing.search.core.steps import MS, SECOND, Step
 
 NODES = ("node-0", "node-1", "node-2", "node-3")
 # The test's client runs on node-3.

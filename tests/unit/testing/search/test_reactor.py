@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search.core.generator import Targets
-from podwire.emulator.testing.search.core.reactor import Guidance, Reactor, class_of
-from podwire.emulator.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.core.generator import Targets
+from podwire.testing.search.core.reactor import Guidance, Reactor, class_of
+from podwire.testing.search.core.steps import SECOND, Step
 from tests.support.scripted_random import TINY, Script, nth
 
 if TYPE_CHECKING:

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search import verdicts
-from podwire.emulator.testing.search.core.generator import Targets
-from podwire.emulator.testing.search.core.neighbors import MAX_NEIGHBORS
-from podwire.emulator.testing.search.core.scope import Scope
-from podwire.emulator.testing.search.core.steps import SECOND, Step
-from podwire.emulator.testing.search.failure import Failure
-from podwire.emulator.testing.search.replay_file import Replay
-from podwire.emulator.testing.search.reproduction import Reproduction, reproduce
-from podwire.emulator.testing.search.runs import Outcome, Run
-from podwire.emulator.testing.search.workers import Died
+from podwire.testing.search import verdicts
+from podwire.testing.search.core.generator import Targets
+from podwire.testing.search.core.neighbors import MAX_NEIGHBORS
+from podwire.testing.search.core.scope import Scope
+from podwire.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.failure import Failure
+from podwire.testing.search.replay_file import Replay
+from podwire.testing.search.reproduction import Reproduction, reproduce
+from podwire.testing.search.runs import Outcome, Run
+from podwire.testing.search.workers import Died
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -7,9 +7,9 @@ import random
 
 import pytest
 
-from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps
-from podwire.emulator.testing.search.core.scope import Scope
-from podwire.emulator.testing.search.core.steps import SECOND, Step
+from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_steps
+from podwire.testing.search.core.scope import Scope
+from podwire.testing.search.core.steps import SECOND, Step
 
 # The test's client runs on node-2, and node-3 has no target.
 TARGETS = Targets(

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search.file_events import Use, accesses_of
-from podwire.emulator.testing.search.shared_files import (
+from podwire.testing.search.file_events import Use, accesses_of
+from podwire.testing.search.shared_files import (
     RunFiles,
     SharedFiles,
     files_open_for_writing,

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.search.core.shrinker import shrink
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.testing.search.core.shrinker import shrink
+from podwire.testing.search.core.steps import MS, SECOND, Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.testing.search.core.steps import Step, duration_text, entry_line, in_order
+from podwire.testing.search.core.steps import Step, duration_text, entry_line, in_order
 
 
 def test_durations_are_exact_and_below_a_second_in_milliseconds() -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from podwire.emulator.testing.search.core import traffic
-from podwire.emulator.testing.search.core.steps import Step
+from podwire.testing.search.core import traffic
+from podwire.testing.search.core.steps import Step
 
 CUT = Step(0, 1, "cut", ("a", "b"))
 ONE_WAY = CUT._replace(options=(("one_way", True),))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from podwire import UsageError
-from podwire.emulator.testing.serving.host_programs import check_command
+from podwire.testing.serving.host_programs import check_command
 
 
 def test_a_command_is_a_list_of_strings_and_paths() -> None:

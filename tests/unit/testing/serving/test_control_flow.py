@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.instances.thread_exit import run_killable
-from podwire.emulator.testing.serving import loaded_settings
-from podwire.emulator.testing.serving.environment import ENVIRONMENT
+from podwire.testing.instances.thread_exit import run_killable
+from podwire.testing.serving import loaded_settings
+from podwire.testing.serving.environment import ENVIRONMENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

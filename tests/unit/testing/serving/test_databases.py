@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.serving.files.sqlite_connection import statements_of
+from podwire.testing.serving.files.sqlite_connection import statements_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.serving.files import descriptors, references
+from podwire.testing.serving.files import descriptors, references
 
 if TYPE_CHECKING:
     from collections.abc import Callable

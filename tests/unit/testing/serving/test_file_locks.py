@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.serving.files import pid_files
-from podwire.emulator.testing.serving.files.lock_requests import Request
+from podwire.testing.serving.files import pid_files
+from podwire.testing.serving.files.lock_requests import Request
 
 if TYPE_CHECKING:
     from collections.abc import Callable

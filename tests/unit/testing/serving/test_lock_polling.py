@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.serving import files
-from podwire.emulator.testing.serving.files import locks
+from podwire.testing.serving import files
+from podwire.testing.serving.files import locks
 from tests.support.bare_pods import Pod
 
 if TYPE_CHECKING:

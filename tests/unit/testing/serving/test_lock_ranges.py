@@ -7,7 +7,7 @@ import itertools
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.testing.serving.files.ranges import Lock, RecordLocks
+from podwire.testing.serving.files.ranges import Lock, RecordLocks
 
 # The owner, the start, the length, and whether the lock is exclusive; None unlocks.
 CALLS = st.tuples(

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.instances import activity
-from podwire.emulator.testing.serving.files import native
-from podwire.emulator.testing.serving.files.new_descriptors import MIN_FREE, NewDescriptors
-from podwire.emulator.testing.serving.network.guard import install_guard
+from podwire.testing.instances import activity
+from podwire.testing.serving.files import native
+from podwire.testing.serving.files.new_descriptors import MIN_FREE, NewDescriptors
+from podwire.testing.serving.network.guard import install_guard
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

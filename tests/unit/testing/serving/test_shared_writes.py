@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.instances.holdings import LOOP_HOLDINGS
-from podwire.emulator.testing.serving import log_handlers
+from podwire.testing.instances.holdings import LOOP_HOLDINGS
+from podwire.testing.serving import log_handlers
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -6,7 +6,7 @@ import contextvars
 import socket
 from unittest.mock import Mock
 
-from podwire.emulator.testing.serving.network.socket_pair import SocketPair
+from podwire.testing.serving.network.socket_pair import SocketPair
 
 
 def test_draining_ends_although_a_thread_refills_the_pair() -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.serving import thread_locals
+from podwire.testing.serving import thread_locals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -20,6 +20,7 @@ from podwire.agents.controllers.nodelifecycle.core import (
 from podwire.agents.controllers.podgc.core import remove_orphan, remove_surplus
 from podwire.agents.controllers.shared.core.actions import Delete, Plan
 from podwire.agents.controllers.tainteviction.core import eviction_delay, no_execute_taints
+from podwire.apps.reach.outage import _is_never_evicted
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     NOT_READY,
@@ -27,8 +28,7 @@ from podwire.emulator.kube.client.placement import (
     UNSCHEDULABLE,
 )
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.map.core.timers import _tolerated_s
-from podwire.emulator.reach.outage import _is_never_evicted
+from podwire.map.core.timers import _tolerated_s
 from tests.support.cluster.controller_values import NOW, Object, condition, obj, pod, stamp
 
 

@@ -12,19 +12,19 @@ from pathlib import Path
 import pytest
 
 from podwire.agents.node_base.port_list import PORTS, PortList
+from podwire.cluster.components.nodes import node_configs
+from podwire.cluster.multihost.interconnect import component, host_ports, stand_ins
+from podwire.cluster.multihost.interconnect.component import Interconnect
+from podwire.cluster.multihost.interconnect.core.envelope import UNDERLAY, Envelope
+from podwire.cluster.multihost.interconnect.layout import layout_of
+from podwire.cluster.multihost.link import enrollment
+from podwire.cluster.multihost.link.dialer import Rejected, dial
+from podwire.cluster.multihost.link.identity import Identity
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.plan import Membership, make_plan
+from podwire.cluster.spec.roster import Member, Roster, RosterNode
+from podwire.cluster.state.credentials import Credentials
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.components.nodes import node_configs
-from podwire.emulator.cluster.multihost.interconnect import component, host_ports, stand_ins
-from podwire.emulator.cluster.multihost.interconnect.component import Interconnect
-from podwire.emulator.cluster.multihost.interconnect.core.envelope import UNDERLAY, Envelope
-from podwire.emulator.cluster.multihost.interconnect.layout import layout_of
-from podwire.emulator.cluster.multihost.link import enrollment
-from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial
-from podwire.emulator.cluster.multihost.link.identity import Identity
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import Membership, make_plan
-from podwire.emulator.cluster.spec.roster import Member, Roster, RosterNode
-from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.control.interconnect import InterconnectClient
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.core.peer_uid import PeerAdmission

@@ -10,14 +10,14 @@ import pytest
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from podwire.cluster.multihost.link import dialer, enrollment, listener, protocol
+from podwire.cluster.multihost.link.dialer import Rejected, dial, enroll, parse_address
+from podwire.cluster.multihost.link.frames import HEADER, Kind
+from podwire.cluster.multihost.link.identity import ensure_token, new_context, new_token
+from podwire.cluster.multihost.link.streams import splice
+from podwire.cluster.state.authority import Authority
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import has_names
-from podwire.emulator.cluster.multihost.link import dialer, enrollment, listener, protocol
-from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial, enroll, parse_address
-from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind
-from podwire.emulator.cluster.multihost.link.identity import ensure_token, new_context, new_token
-from podwire.emulator.cluster.multihost.link.streams import splice
-from podwire.emulator.cluster.state.authority import Authority
 from tests.support.cluster.links import FirstMachine, first_machine
 from tests.support.waiting import until
 

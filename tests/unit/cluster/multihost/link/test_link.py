@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from podwire.emulator.cluster.multihost.link import frames
-from podwire.emulator.cluster.multihost.link import link as link_module
-from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind, encode
-from podwire.emulator.cluster.multihost.link.streams import WINDOW_BYTES
+from podwire.cluster.multihost.link import frames
+from podwire.cluster.multihost.link import link as link_module
+from podwire.cluster.multihost.link.frames import HEADER, Kind, encode
+from podwire.cluster.multihost.link.streams import WINDOW_BYTES
 from tests.support.cluster.links import first_machine
 from tests.support.waiting import until
 

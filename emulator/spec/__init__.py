@@ -1,0 +1,5 @@
+"""The parts of the cluster file that agents read; ``podwire/cluster/spec`` has all the others.
+
+- ``fields`` reads and checks a mapping of the file, such as a pod network's settings.
+- ``rack`` is a rack, to which a pod network adapts its settings.
+"""

@@ -1,0 +1,15 @@
+"""A rack of the cluster file."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Rack(NamedTuple):
+    """``number`` selects its addresses and AS; ``nodes`` is None if the file gives no count."""
+
+    name: str
+    number: int
+    routers: int = 1
+    zone: str = ""
+    nodes: int | None = None

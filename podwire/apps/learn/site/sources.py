@@ -1,0 +1,93 @@
+"""Collects the files of Podwire and its dependencies that can run in a browser."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.metadata
+import re
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from podwire.emulator.base.errors import PodwireError
+
+# The other dependencies are replaced in the browser, or only the host's command line uses them.
+DEPENDENCIES: Final = (
+    *("aiohttp", "dnspython", "google-crc32c", "jsonpatch", "msgpack", "prometheus-client"),
+    *("protobuf", "PyYAML", "tzdata"),
+)
+# The modules of the test API that the browser's shell and lessons use.
+_OF_TEST_API: Final = (
+    *("__init__", "blocks", "captured_packet", "captures", "commands", "event_loop"),
+    *("injected_fault", "objects", "observed", "schedule", "watches"),
+    "backends/(__init__|chosen_network|leftovers|machines|operators|virtual)",
+)
+# Native code with its sources, type stubs, and what only the host runs.
+_UNUSED: Final = re.compile(
+    r"\.(so(\.\d+)*|dylib|pyd|dll|c|cpp|h|pyx|pxd|pxi|pyc|pyi|pth|proto|typed|hash|sha256)$"
+    r"|(^|/)(\.|__pycache__/)|\.dist-info/"
+    r"|^podwire/pytest_"
+    r"|^podwire/apps/(compare|learn/site|reach)/"
+    r"|^podwire/cli/(compare|completion|components|kind|learn|lifecycle)[./]"
+    r"|^podwire/cli/(machines|reach|ui)[./]"
+    r"|^podwire/cluster/(component_table|components/upstream|launch|multihost)[./]"
+    rf"|^podwire/testing/(?!({'|'.join(_OF_TEST_API)})\.py)"
+    r"|^podwire/agents/(apiserver/upstream|node/terminal)/"
+    r"|^podwire/apps/learn/(session|(walkthrough_)?verification)\.py"
+    r"|^podwire/(map/ui/(browser|published|server)|etcd/server/(flags|restore))\.py"
+    # The clients, zones and DNSSEC of dnspython, and aiohttp's support for tests and Gunicorn.
+    r"|^dns/(_?async\w+|_ddr|_trio_backend|e164|nameserver|query|quic|resolver|win32util|xfr)[./]"
+    r"|^dns/(btree\w*|dnssec|dnssecalgs|transaction|versioned|zone|zonefile)[./]"
+    r"|^aiohttp/(pytest_plugin|test_utils|worker)\.py"
+)
+_LICENSE: Final = re.compile(r"\.dist-info/(licenses/|LICEN[CS]E|COPYING|NOTICE)")
+
+
+def collect() -> tuple[dict[str, bytes], dict[str, str]]:
+    """Return the files by their path in ``site-packages``, and the licenses by their package."""
+    paths = _own_files()
+    own = _distribution("podwire")
+    licenses = {}
+    for each in (own, *_with_requirements(DEPENDENCIES)):
+        if each.files is None:
+            raise PodwireError(f"{each.name} has no list of its files; install it with pip")
+        listed = {file.as_posix(): Path(str(file.locate())) for file in each.files}
+        texts = (path.read_text("utf-8") for name, path in listed.items() if _LICENSE.search(name))
+        licenses[f"{each.name} {each.version}"] = "\n".join(texts) or each.metadata["License"]
+        if each is not own:
+            paths |= listed
+    files = {name: path.read_bytes() for name, path in paths.items() if not _UNUSED.search(name)}
+    metadata = f"Metadata-Version: 2.1\nName: podwire\nVersion: {own.version}\n"
+    files[f"podwire-{own.version}.dist-info/METADATA"] = metadata.encode()
+    return files, licenses
+
+
+def _own_files() -> dict[str, Path]:
+    """Find Podwire's files by its imports: an editable installation does not list them."""
+    found = {}
+    for package in ("podwire", "podwire.emulator", "podwire.agents", "podwire.etcd"):
+        root = Path(importlib.import_module(package).__path__[0])
+        # This does not follow a checkout's links from "podwire" to the other three.
+        for path in root.rglob("*"):
+            if path.is_file():
+                found[str(PurePosixPath(*package.split("."), *path.relative_to(root).parts))] = path
+    return found
+
+
+def _distribution(name: str) -> importlib.metadata.Distribution:
+    try:
+        return importlib.metadata.distribution(name)
+    except importlib.metadata.PackageNotFoundError:
+        raise PodwireError(f"{name} is not installed; install Podwire with pip") from None
+
+
+def _with_requirements(names: tuple[str, ...]) -> list[importlib.metadata.Distribution]:
+    """Return these packages and all that they require, except for extras and older Pythons."""
+    found = {}
+    pending = list(names)
+    while pending:
+        each = _distribution(pending.pop())
+        if each.name not in found:
+            found[each.name] = each
+            plain = (line for line in each.requires or () if ";" not in line)
+            pending += (re.split(r"[^\w.-]", line)[0] for line in plain)
+    return list(found.values())

@@ -1,0 +1,287 @@
+"""Reads stopped clusters from their directories, and prepares them to be resumed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.networks import from_argument, is_file, is_known
+from podwire.cluster.spec.conflicts import spec_warnings
+from podwire.cluster.state.contents import RECORD, REJECTION, ROSTER
+from podwire.cluster.state.directory import DISPOSABLE, PKI
+from podwire.cluster.state.home import home
+from podwire.cluster.state.retention import Start, Traces, choose_start, name_aside
+from podwire.cluster.state.version_skew import find_skew
+from podwire.emulator.base.commands import Command, needs_name, suggest
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.replace_file import flush_to_disk, replace_file
+from podwire.emulator.host.server_programs import version_in
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from podwire.cluster.spec.cluster_file import ClusterSpec
+    from podwire.cluster.spec.request import Record, Request
+    from podwire.cluster.state.directory import ClusterDirectory
+
+# Where a node's root has them.
+_CNI_FOLDERS: Final = ("etc/cni/net.d", "etc/kubernetes/cni/net.d")
+PROVISIONED_VOLUMES: Final = "opt/local-path-provisioner"
+_POD_IPS: Final = "var/lib/cni/networks"
+
+
+def read_record(directory: Path) -> Record | None:
+    """The record in a cluster's directory; None if there is none, as in those of early versions."""
+    from podwire.cluster.spec.request import Record
+
+    try:
+        text = (directory / RECORD).read_text()
+    except (OSError, ValueError):
+        return None
+    record = Record.parse(text, directory.name)
+    if record is None or record.request.network is None:
+        return record
+    network = from_argument(record.request.network)
+    return record._replace(request=record.request._replace(network=network))
+
+
+def write_record(directory: Path, record: Record) -> None:
+    """Write it; raises OSError."""
+    replace_file(directory / RECORD, record.to_json().encode())
+
+
+def save_to_disk(directory: Path) -> None:
+    """Flush the files that a start needs, except the database, which flushes itself.
+
+    Until then a crash of the machine can leave empty files.
+    """
+    folders = (directory / PKI, directory)
+    files = (folder / name for folder in folders for name in _names(folder))
+    for path in (*files, *folders, directory.parent):
+        with contextlib.suppress(OSError):
+            flush_to_disk(path)
+
+
+def is_member(directory: Path) -> bool:
+    """True for the directory of a machine that has joined another machine's cluster."""
+    record = read_record(directory)
+    return record is not None and record.request.first is not None
+
+
+def has_state(directory: Path) -> bool:
+    """True if there is something to continue: the database, or credentials for an external one."""
+    if _names(directory / "etcd") or (directory / ROSTER).exists():
+        return True
+    record = read_record(directory)
+    return record is not None and bool(record.request.etcd_endpoints)
+
+
+def holds_user_data(directory: Path) -> bool:
+    """True for a cluster, running or stopped, unless it was made to be thrown away."""
+    if (directory / DISPOSABLE).exists():
+        return False
+    return has_state(directory) or _has_volumes(directory)
+
+
+def reject_existing(directory: Path) -> None:
+    """Raise UsageError if an empty cluster in ``directory`` would delete one that the user has."""
+    if holds_user_data(directory):
+        raise UsageError(
+            f"cluster {directory.name!r} already exists and was not changed; choose another name, "
+            f"or remove it with 'podwire down --name {directory.name}'"
+        )
+
+
+def _has_volumes(directory: Path) -> bool:
+    """True if a node has files of provisioned volumes."""
+    nodes = directory / "nodes"
+    return any(_names(nodes / node / PROVISIONED_VOLUMES) for node in _names(nodes))
+
+
+def record_rejection(directory: Path, reason: str | None) -> None:
+    """Store why the cluster rejected this machine, for ``how_to_go_on``; None if it accepts it."""
+    with contextlib.suppress(OSError):
+        if reason is None:
+            (directory / REJECTION).unlink()
+        else:
+            replace_file(directory / REJECTION, reason.encode())
+
+
+def how_to_go_on(directory: Path) -> str:
+    """What users can do with a cluster that is not running, for messages."""
+    name = directory.name
+    with contextlib.suppress(OSError):
+        reason = (directory / REJECTION).read_text(errors="replace")
+        return f"{reason}; 'podwire down --name {name}' removes this machine's files"
+    up = Command("podwire up", (), name if needs_name(name) else "")
+    command = f"{up}' with its cluster file and options"
+    if read_record(directory) is not None:
+        command = f"podwire start --name {name}'"
+    return f"'{command} resumes it, 'podwire down --name {name}' removes it"
+
+
+def open_directory(
+    directory: ClusterDirectory, wanted: ClusterSpec, *, fresh: bool
+) -> tuple[Start, str]:
+    """Prepare the directory, which is locked, for ``wanted``; returns how it starts.
+
+    The text is a notice for the user, "" for a new cluster.  Raises UsageError.
+    """
+    # Short commands such as ``status`` import this module, and need no model of the cluster.
+    from podwire.cluster.spec.plan import underlay_warnings
+
+    name, path = directory.name, directory.path
+    stored: ClusterSpec | Traces | None = None
+    before_changes: ClusterSpec | None = None
+    if not fresh and not has_state(path) and _has_volumes(path):
+        # Its components were started one by one, with an external etcd.
+        raise UsageError(
+            f"{path / 'nodes'} contains persistent volume files of an earlier cluster {name!r}, "
+            "which 'podwire up' cannot resume; choose another name, or delete them with --fresh"
+        )
+    if not fresh and has_state(path):
+        record = read_record(path)
+        stored = _traces(path)
+        if record is not None:
+            # It fails if the network belongs to a package that is no longer installed.
+            with contextlib.suppress(UsageError):
+                stored = record.request.spec()
+                before_changes = record.request._replace(changed_nodes=()).spec()
+    # The cluster file does not know of nodes that were added or removed.
+    if before_changes is not None and before_changes.nodes == wanted.nodes:
+        stored = before_changes
+    start, found = choose_start(stored, wanted, fresh=fresh)
+    warnings = spec_warnings(wanted) + underlay_warnings()
+    warning = "".join(f"\nWarning: {text}." for text in warnings)
+    if start is Start.RESUMED:
+        _reject_other_control_plane(path, wanted)
+        directory.reopen(wanted.components())
+        if is_member(path):
+            return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
+        notice = (
+            f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
+            f"their addresses.\n'{suggest('up', '--fresh')}' starts empty."
+        )
+        return start, notice + warning
+    notice = ""
+    if start is Start.ASIDE:
+        aside = move_aside(directory)
+        notice = (
+            f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
+            "empty.\n"
+            f"The stored one was renamed to {_new_place(aside)}"
+        )
+    directory.make(wanted.components())
+    return start, (notice + warning).lstrip()
+
+
+def _reject_other_control_plane(directory: Path, wanted: ClusterSpec) -> None:
+    """Raise UsageError if the wanted control plane cannot open the stored cluster."""
+    record = read_record(directory)
+    if record is None:
+        return  # the lock in etcd makes the same check
+    skew = find_skew(record.kubernetes_version, version_in(wanted.kubernetes))
+    if skew is not None:
+        name = directory.name
+        raise UsageError(
+            f"the stored cluster {name!r} {skew.reason}; resume it with 'podwire start --name "
+            f"{name}' or {skew.remedy}, choose another name, or delete it with 'podwire down "
+            f"--name {name}'"
+        )
+
+
+def move_aside(directory: ClusterDirectory) -> str:
+    """Rename the stored cluster in a locked directory; returns its new name."""
+    # Next to the directories are files such as .NAME.lock.
+    taken = (entry.strip(".").partition(".")[0] for entry in _names(home()))
+    aside = name_aside(directory.name, taken)
+    directory.move_to(aside)
+    return aside
+
+
+def _new_place(name: str) -> str:
+    """Describe where a renamed cluster is, with the commands for it."""
+    return (
+        f"{name!r}, in {home() / name}:\n"
+        f"  podwire start --name {name}   resumes it\n"
+        f"  podwire down --name {name}    removes it"
+    )
+
+
+def release_renamed(directory: ClusterDirectory) -> str:
+    """Keep a cluster that has stopped under another name, and unlock it; returns a notice.
+
+    If it cannot be renamed, it keeps its name.
+    """
+    from podwire.cluster.spec.plan import preferred_range
+
+    record = read_record(directory.path)
+    if is_member(directory.path) and not _names(directory.path / "nodes"):
+        directory.remove()  # a machine without nodes has left the cluster
+        return ""
+    try:
+        name = move_aside(directory)
+    except UsageError as error:
+        directory.leave()
+        return f"It could not be renamed ({error}), and stays: {how_to_go_on(directory.path)}"
+    directory.remove()  # only the lock file is left
+    notice = f"It was resumed, so it is kept as {_new_place(name)}"
+    if record is None:
+        return notice
+    if _is_independent(record.request):
+        # The next cluster with the old name gets the old addresses, and both can run.
+        with contextlib.suppress(OSError):
+            write_record(home() / name, record._replace(loopback_range=preferred_range(name)))
+    return "\n".join((notice, *_remarks_on_renaming(record.request, directory.name)))
+
+
+def _is_independent(request: Request) -> bool:
+    """Return whether the directory has the whole cluster."""
+    return not (request.etcd_endpoints or request.listen or request.first)
+
+
+def _remarks_on_renaming(request: Request, old_name: str) -> list[str]:
+    """Explain what a renamed cluster has outside its directory."""
+    remarks = []
+    if request.etcd_endpoints and request.first is None:
+        remarks.append(
+            "Its objects stay in the external etcd: a new cluster with that etcd gets them too, "
+            "and only one of the two can run."
+        )
+    if request.listen and request.first is None:
+        remarks.append(
+            f"It needs {request.listen} to resume. Its other machines keep the old name: resume "
+            f"each with 'podwire start --name {old_name}'."
+        )
+    return remarks
+
+
+def with_changed_nodes(directory: Path, request: Request) -> Request:
+    """The request of a resumed cluster, with the nodes that it had when it stopped."""
+    record = read_record(directory)
+    changed = () if record is None else record.request.changed_nodes
+    return request._replace(changed_nodes=changed)
+
+
+def _traces(directory: Path) -> Traces:
+    """Read what the nodes' files reveal."""
+    nodes = _names(directory / "nodes")
+    networks, pod_ips = set(), set()
+    for node in nodes:
+        root = directory / "nodes" / node
+        for folder in _CNI_FOLDERS:
+            for file in _names(root / folder):
+                network = file.partition("-")[2].rpartition(".")[0]  # 10-flannel.conflist
+                if is_file(network) or is_known(network):
+                    networks.add(network)
+        for network in _names(root / _POD_IPS):
+            pod_ips |= {ip for ip in _names(root / _POD_IPS / network) if ip[:1].isdecimal()}
+    return Traces(frozenset(nodes), frozenset(networks), frozenset(pod_ips))
+
+
+def _names(folder: Path) -> list[str]:
+    """The names in a directory; none if it cannot be read."""
+    with contextlib.suppress(OSError):
+        return sorted(os.listdir(folder))
+    return []

@@ -1,0 +1,93 @@
+"""Starts and stops the simulated hosts of nodes that are added and removed."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.cluster.components.nodes import node_configs, nodes_of
+from podwire.cluster.supervisor.node_changes import STOP_GRACE_S, NodeChanges
+from podwire.cluster.supervisor.process_faults import give_back
+from podwire.cluster.virtual.hosts import NodeHost, check_started
+from podwire.emulator.base import task_order
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.faults import SLOW
+
+if TYPE_CHECKING:
+    from podwire.agents.pod_network.node_config import NodeConfig
+    from podwire.cluster.virtual.cluster import VirtualCluster
+    from podwire.cluster.virtual.hosts import SharedInfrastructure
+
+POLL_S: Final = 0.05
+# The time that a process takes to exit, in which its last packets arrive.
+EXIT_S: Final = 0.02
+
+
+class HostChanges(NodeChanges):
+    """Changes which hosts a virtual cluster has."""
+
+    def __init__(self, cluster: VirtualCluster, site: SharedInfrastructure) -> None:
+        env = site.world.env("supervisor")
+        super().__init__(cluster, env.log, site.control, env.rng)
+        self._cluster = cluster
+        self._site = site
+
+    async def close(self) -> None:
+        """Abandon the removals that are in progress."""
+        for task in self._leaving:
+            task.cancel()
+        await task_order.join(*self._leaving)
+
+    def _reconfigure(self) -> dict[str, NodeConfig]:
+        """Let each machine use the current plan at its next start, as a restarted process does."""
+        cluster = self._cluster
+        first_nodes = nodes_of(cluster.first_plan)
+        configs = {
+            each.name: replace(
+                each,
+                joins_later=each.has_kubelet,
+                first_nodes=first_nodes,
+                fault_store=self._site.faults,
+            )
+            for each in node_configs(cluster.plan, cluster.credentials)
+        }
+        for node in cluster.nodes:
+            node.config = configs[node.name]
+        return configs
+
+    def _start(self, name: str) -> None:
+        node = NodeHost(self._site, self._reconfigure()[name])
+        self._cluster.nodes = [*self._cluster.nodes, node]
+        self._cluster.components[name] = node
+        node.start()
+        self._site.on_change()
+
+    async def _until_started(self, name: str) -> None:
+        while (node := self._cluster.components.get(name)) and not node.is_leaving:
+            check_started([node])
+            if node.is_ready or self._cluster.failed.hinders(()):
+                return
+            await asyncio.sleep(POLL_S)
+        raise PodwireError(f"{name} was removed before it was ready")
+
+    async def _stop(self, name: str) -> None:
+        failed, node = self._cluster.failed, self._cluster.components[name]
+        node.is_leaving = True
+        if name in failed.active and failed.active[name].kind == SLOW:
+            failed.forget(name)
+        self._site.on_change()
+        if name in failed.active:
+            await node.terminate(grace_s=0)
+        else:
+            await give_back(self._cluster.plan.socket(name), self._site.control)
+            await node.terminate(STOP_GRACE_S)
+            await asyncio.sleep(EXIT_S)
+
+    def _drop(self, name: str) -> None:
+        cluster = self._cluster
+        self._site.remove(next(node for node in cluster.nodes if node.name == name))
+        cluster.nodes = [node for node in cluster.nodes if node.name != name]
+        del cluster.components[name]
+        self._reconfigure()
+        cluster.failed.forget(name)

@@ -1,0 +1,76 @@
+"""Finds that the user has yet to install the pod network of a cluster that started without it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.pod_network.installations import running_of
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.reasons import with_commands
+from podwire.diagnosis.core.routing.installation import lack_of
+from podwire.emulator.base.text.phrases import capitalized
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.emulator.host.control.node_state import SystemPodState
+
+
+def awaited_pods(evidence: Evidence) -> dict[str, SystemPodState]:
+    """Return the network's system pod of each node that waits for the installation."""
+    return {
+        name: pod
+        for name, node in evidence.nodes.items()
+        for pod in node.get("system_pods", ())
+        if pod.get("is_awaited") and not _is_created(evidence, pod)
+    }
+
+
+def _is_created(evidence: Evidence, pod: SystemPodState) -> bool:
+    running = running_of(evidence.network, [pod])
+    named = (each for each in evidence.all("DaemonSet") if name_of(each) == pod["name"])
+    return any(not [*running.reasons(each)] for each in named)
+
+
+def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield one obstacle for all nodes; it names a manifest that was applied in vain."""
+    if not (pods := awaited_pods(evidence)):
+        return
+    pod = next(iter(pods.values()))
+    cause = (
+        f"The pod network {evidence.network} is not installed, so the nodes are NotReady and only "
+        "pods with hostNetwork can start."
+    )
+    remedy = with_commands("Apply its manifest", [["kubectl", "apply", "-f", pod["manifest"]]])
+    if lack := lack_of(evidence, pod):
+        cause, remedy = f"{cause} {capitalized(lack.clause)}.", lack.remedy
+    running = running_of(evidence.network, [pod])
+    in_vain = (each for found in evidence.all("DaemonSet") for each in running.reasons(found))
+    if reason := next(in_vain, None):
+        cause += f" {reason.cause} {reason.remedy}."
+    finding = Finding(
+        FindingKind.NETWORK_NOT_INSTALLED,
+        Depth.DAEMON,
+        cause,
+        remedy,
+        Subject("Network", evidence.network),
+    )
+    yield Obstacle(
+        finding, Breaks.ROUTES | Breaks.PODS, frozenset(pods), pods=pods_without_network(evidence)
+    )
+
+
+def pods_without_network(evidence: Evidence) -> frozenset[tuple[str, str]]:
+    """Return the pending pods that need the pod network, if no node has started it."""
+    own = [x for node in evidence.nodes.values() for x in node.get("system_pods", ())]
+    is_awaited = [each["is_awaited"] for each in own if "is_awaited" in each]
+    if not (is_awaited and all(is_awaited)):
+        return frozenset()
+    return frozenset(
+        (namespace_of(pod), name_of(pod))
+        for pod in evidence.all("Pod")
+        if pod.get("status", {}).get("phase") == "Pending" and not pod["spec"].get("hostNetwork")
+    )

@@ -1,0 +1,159 @@
+"""A run's entries on disk: a directory with one file for each, locked while the run lives.
+
+The kernel releases the lock when the process dies, and shows that to all containers that share the
+cluster's directory.  A process ID would mean nothing there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+from typing import TYPE_CHECKING, Final
+
+from podwire.cluster.state.contents import ATTACHED_RUN
+from podwire.cluster.state.directory import report_unwritable
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.testing.attached.entries import from_json, to_json
+from podwire.testing.instances.instance import outside_pods
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from pathlib import Path
+
+    from podwire.testing.attached.entries import Entry
+    from podwire.testing.attached.writers import Writes
+
+MAX_ENTRIES: Final = 50_000
+# Another run's cleanup may wait for a node to restart, and then for its objects to disappear.
+TURN_TIMEOUT_S: Final = 180.0
+POLL_S: Final = 0.02
+_DETACHED: Final = "detached"
+
+
+class Ledger:
+    """The entries of one run, by arbitrary keys."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.run = path.name.removeprefix(ATTACHED_RUN)
+        self.entries: dict[str, Entry] = {}
+        # What the test's child processes have created, by UID, with their writes to it.  Only the
+        # live run knows them.
+        self.created_by_children: dict[str, Writes] = {}
+        self._lock: int | None = None
+
+    @classmethod
+    def begin(cls, directory: Path) -> Ledger:
+        """Create the ledger of a new, live run; the caller must have ``exclusive_turn``."""
+        ledger = cls(directory / f"{ATTACHED_RUN}{os.urandom(4).hex()}")
+        with report_unwritable(directory):
+            ledger.path.mkdir(mode=0o700)
+            ledger._lock = os.open(ledger.path, os.O_RDONLY)
+            flock(ledger._lock, LOCK_EX)
+        return ledger
+
+    @classmethod
+    def read_all(cls, directory: Path) -> tuple[list[Ledger], list[Ledger]]:
+        """Return the ledgers of the live runs, and of those that have ended."""
+        live: list[Ledger] = []
+        ended: list[Ledger] = []
+        for ledger in map(cls, directory.glob(f"{ATTACHED_RUN}*")):
+            # In this order, no entry of an ended run is missed.
+            (live if ledger._is_locked() else ended).append(ledger)
+            for file in ledger.path.glob("*.json"):
+                # A live run removes files, and a crash of the host can leave empty ones.
+                with contextlib.suppress(FileNotFoundError, ValueError, LookupError, TypeError):
+                    ledger.entries[file.stem] = from_json(json.loads(file.read_bytes()))
+        return live, ended
+
+    def _is_locked(self) -> bool:
+        try:
+            probe = os.open(self.path, os.O_RDONLY)
+        except FileNotFoundError:
+            return False
+        try:
+            return not _try_lock(probe, LOCK_SH)
+        finally:
+            os.close(probe)
+
+    def write(self, entry: Entry, key: str = "") -> str:
+        """Add an entry, or replace the one with ``key``; return its key."""
+        if key not in self.entries and len(self.entries) >= MAX_ENTRIES:
+            raise PodwireError(
+                f"an attached run can have at most {MAX_ENTRIES} objects and faults; delete some"
+            )
+        key = key or os.urandom(8).hex()
+        data = json.dumps(to_json(entry)).encode()
+        with report_unwritable(self.path):
+            outside_pods().run(replace_file, self.path / f"{key}.json", data)
+        self.entries[key] = entry
+        return key
+
+    def erase(self, key: str) -> None:
+        """Remove an entry, if it exists."""
+        if self.entries.pop(key, None) is not None:
+            outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
+
+    def note_created_by_child(self, uid: str, writes: Writes) -> None:
+        """Record that an object is no reason to keep the run's objects."""
+        if len(self.created_by_children) < MAX_ENTRIES:
+            self.created_by_children[uid] = writes
+
+    def note_detached(self) -> None:
+        """Record that the run was not killed."""
+        with contextlib.suppress(OSError):  # without the note, a cleanup only keeps more
+            (self.path / _DETACHED).touch()
+
+    @property
+    def has_detached(self) -> bool:
+        """Whether ``note_detached`` was called, in any process."""
+        return (self.path / _DETACHED).exists()
+
+    def end(self) -> None:
+        """Let any cleanup undo the entries."""
+        lock, self._lock = self._lock, None
+        if lock is not None:
+            _unlock(lock)
+
+    def remove(self) -> None:
+        """Delete the directory."""
+        shutil.rmtree(self.path, ignore_errors=True)
+
+
+@contextlib.asynccontextmanager
+async def exclusive_turn(directory: Path) -> AsyncGenerator[None]:
+    """Keep other runs from beginning or cleaning up during the block."""
+    with report_unwritable(directory):
+        os.makedirs(directory, mode=0o700, exist_ok=True)
+        lock = os.open(directory, os.O_RDONLY)
+    now = asyncio.get_running_loop().time
+    deadline = now() + TURN_TIMEOUT_S
+    try:
+        while not _try_lock(lock, LOCK_EX):
+            if now() > deadline:
+                raise PodwireError(
+                    f"another attached run has locked {directory} for {TURN_TIMEOUT_S:.0f} s; "
+                    "resume or stop it"
+                )
+            await asyncio.sleep(POLL_S)
+        yield
+    finally:
+        _unlock(lock)
+
+
+def _try_lock(descriptor: int, mode: int) -> bool:
+    try:
+        flock(descriptor, mode | LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _unlock(descriptor: int) -> None:
+    flock(descriptor, LOCK_UN)  # a forked child may have a copy of the descriptor
+    os.close(descriptor)

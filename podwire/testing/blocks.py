@@ -1,0 +1,165 @@
+"""Context managers that report uses that would have no effect."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.shown_warnings import Raisable, show_warning
+from podwire.testing.event_loop import running_loop
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+    from types import TracebackType
+
+    from podwire.testing.journal import Journal
+
+T = TypeVar("T")
+P = ParamSpec("P")
+
+# The remedies in the messages of code that is shared with the command line, and their replacements.
+_REMEDIES: Final = {
+    r" \(podwire \w+\)": "",
+    r"; 'podwire heal .*?' restores it, or ": " (an injected fault); end the fault first, or ",
+    r"; 'podwire heal .*?' restores it": " (an injected fault)",
+    r"; see '(podwire|kubectl) [^']*'": "",
+    r"'podwire hang (\w+)'": r"hang('\1')",
+}
+
+
+@contextlib.contextmanager
+def python_remedies() -> Generator[None]:
+    """Replace the commands that an error suggests, which do not help a Python caller."""
+    try:
+        yield
+    except PodwireError as error:
+        if len(error.args) == 1 and isinstance(text := error.args[0], str):
+            for pattern, replacement in _REMEDIES.items():
+                text = re.sub(pattern, replacement, text)
+            error.args = (text,)
+        raise
+
+
+class NodeHandle:
+    """The base of ``Node`` and ``SyncNode``, which are easily passed in place of their names."""
+
+
+def check_text(where: str, value: object, hint: str) -> None:
+    """Raise UsageError unless an argument is a string."""
+    if isinstance(value, NodeHandle):
+        hint = "pass node.address" if where == "routes" else "pass node.name"
+    if not isinstance(value, str):
+        raise UsageError(f"{where}: expected a string, got {value!r}; {hint}")
+
+
+class Block(AbstractAsyncContextManager[T]):
+    """What ``async with`` gets; without that, nothing happens, which a test must not overlook."""
+
+    def __init__(
+        self,
+        name: str,
+        manager: AbstractAsyncContextManager[T],
+        note: str = "",
+        cluster: object = None,
+    ) -> None:
+        """``note`` is added to an error that ends the block, which the ``cluster`` also records."""
+        self._journal: Journal | None = getattr(cluster, "_journal", None)
+        self._name = name
+        self._manager = manager
+        self._note = note
+        self._is_used = False
+
+    async def __aenter__(self) -> T:
+        self._is_used = True
+        running_loop()
+        with python_remedies():
+            return await self._manager.__aenter__()
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> bool | None:
+        if error is not None and self._note:
+            error.add_note(self._note)
+        try:
+            if error is not None and self._journal is not None:
+                await self._journal.before_cleanup(error, self._name)
+        finally:
+            with python_remedies():
+                is_handled = await self._manager.__aexit__(kind, error, traceback)
+        return is_handled
+
+    @property
+    def _hint(self) -> str:
+        return f"use 'async with cluster.{self._name}(…):'"
+
+    def __del__(self) -> None:
+        if not self._is_used:
+            text = f"cluster.{self._name}(…) had no effect: {self._hint}"
+            show_warning(text, RuntimeWarning, stacklevel=2, raisable=Raisable.UNUSED_BLOCK)
+
+    if not TYPE_CHECKING:  # type checkers already reject these
+
+        def __await__(self) -> NoReturn:
+            self._reject()
+
+        def __enter__(self) -> NoReturn:
+            self._reject()
+
+        def __exit__(self, *_: object) -> None:
+            """Python asks for it before it calls ``__enter__``."""
+
+        def _reject(self) -> NoReturn:
+            self._is_used = True
+            raise TypeError(self._hint)
+
+
+def block(
+    method: Callable[P, AbstractAsyncContextManager[T]],
+) -> Callable[P, AbstractAsyncContextManager[T]]:
+    """Decorate a method of Cluster that returns a context manager."""
+
+    @functools.wraps(method)
+    def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
+        return Block(method.__name__, method(*args, **options), cluster=args[0])
+
+    return made
+
+
+def fault(
+    method: Callable[P, AbstractAsyncContextManager[T]],
+) -> Callable[P, AbstractAsyncContextManager[T]]:
+    """The same for faults: they are over when a test's report is made, so its error names them."""
+
+    @functools.wraps(method)
+    def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
+        check_switches(one_way=options.get("one_way"), one=options.get("one"))
+        check_switches(warn_if_missed=options.get("warn_if_missed"))
+        words = [repr(each) for each in args[1:]]
+        words += [f"{key}={value!r}" for key, value in options.items() if key != "warn_if_missed"]
+        note = f"(active fault: {method.__name__}({', '.join(words)}))"
+        return Block(method.__name__, method(*args, **options), note, args[0])
+
+    return made
+
+
+def reject_plain_with(what: str) -> Any:
+    """An ``__enter__`` for classes that only ``async with`` takes."""
+
+    def reject(_: object, *__: object) -> NoReturn:
+        raise TypeError(what)
+
+    return reject
+
+
+def check_switches(**switches: object) -> None:
+    """Raise UsageError for a string such as "false", which Python would take as true."""
+    for name, value in switches.items():
+        if isinstance(value, str) and value.lower() not in ("", "true", "yes", "on", "1"):
+            raise UsageError(f"{name}: expected True or False, got the string {value!r}")

@@ -1,0 +1,598 @@
+"""The traces, captures and fault injection of ``podwire.Cluster``."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+from typing import TYPE_CHECKING
+
+from podwire import features
+from podwire.cluster.faults import disruptions
+from podwire.cluster.faults.checks import check_impairment, ineffective_setting
+from podwire.cluster.faults.misses import Period
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of, key_of
+from podwire.emulator.kube.client.pod_references import locate_pod
+from podwire.emulator.net.fault_settings import impairment_of, parse_setting
+from podwire.emulator.net.faults import CRASH, LinkFault, ProcessFault
+from podwire.testing import node_settings
+from podwire.testing.blocks import (
+    block,
+    check_switches,
+    check_text,
+    fault,
+    python_remedies,
+)
+from podwire.testing.cluster_objects import ClusterObjects
+from podwire.testing.journal import cluster_time
+from podwire.testing.observed import Trace
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Sequence
+    from contextlib import AbstractAsyncContextManager
+
+    from podwire.cluster.faults.counts import FaultCount
+    from podwire.cluster.faults.injector import Injector
+    from podwire.diagnosis import all_changes, lasting_findings, matrix
+    from podwire.diagnosis.core.model.change import Change
+    from podwire.diagnosis.core.model.finding import Finding
+    from podwire.diagnosis.core.probes.matrix import Matrix
+    from podwire.emulator.base.fault_kinds import FaultKind
+    from podwire.emulator.net.faults import Fault, Target
+    from podwire.testing import schedule as schedules
+    from podwire.testing.injected_fault import InjectedFault
+    from podwire.testing.observed import CapturedPacket
+    from podwire.testing.schedule import Timetable
+    from podwire.testing.serving.replica import Replica
+else:
+    all_changes = features.deferred("diagnosis.all_changes")
+    lasting_findings = features.deferred("diagnosis.lasting_findings")
+    matrix = features.deferred("diagnosis.matrix")
+    schedules = features.deferred("testing.schedule")
+
+
+class ClusterFaults(ClusterObjects):
+    """Traces, captures and faults."""
+
+    async def trace(
+        self,
+        source: str,
+        target: str,
+        *,
+        udp: bool = False,
+        namespace: str = "default",
+        insecure: bool = False,
+        ip_version: int | None = None,
+    ) -> Trace:
+        """Probe a target as a client would and return the ``Trace``, like ``podwire trace``.
+
+        ``source`` is a pod, a workload such as ``deployment/shop``, or a node.  ``target`` is an IP
+        address, a name, a pod, a workload, a Service or a node, followed by ``:PORT`` for TCP, or
+        for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL,
+        ``ingress/NAME``, ``gateway/NAME`` or ``httproute/NAME`` is also requested;
+        ``insecure=True`` accepts any certificate.  Objects are
+        looked up in ``namespace``.  ``ip_version``, 4 or 6, chooses among the addresses of a name;
+        the default is the family that a pod's libc prefers, or else the primary one.
+
+        A failure is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for a name that
+        matches nothing, and ``PodwireError`` if the source's node does not respond.
+        """
+        check_switches(udp=udp, insecure=insecure)
+        api = self._api.client
+        for name in (source, target):
+            check_text("trace", name, "pass one name")
+        with python_remedies():
+            traced = await self._machines.trace(
+                api, namespace, source, target, udp, insecure, _checked(ip_version)
+            )
+            return Trace.of(traced)
+
+    async def trace_matrix(
+        self, *, namespace: str = "default", nodes: bool = False, ip_version: int | None = None
+    ) -> Matrix:
+        """Return who can reach whom, like ``podwire trace --matrix``.
+
+        Each running pod of ``namespace`` probes its Services and pods.  With ``nodes=True``, the
+        nodes and clients ping each other instead.  ``ip_version`` is 4 or 6, by default the
+        cluster's primary one.  Raises ``UsageError`` if no pod is running.
+        """
+        check_switches(nodes=nodes)
+        api, machines = self._api.client, self._machines
+        status = await machines.status()
+        with python_remedies():
+            return await matrix.trace_matrix(
+                api,
+                status,
+                namespace=namespace,
+                nodes=nodes,
+                version=_checked(ip_version),
+                transport=machines.transport,
+            )
+
+    async def diagnose(self, *, notes: bool = False, strict_probes: bool = False) -> list[Finding]:
+        """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
+
+        No packet is sent: the nodes follow imagined connections, and the causes are derived from
+        the API's objects and the state of kernels and daemons.  The list is empty for a healthy
+        cluster.  With ``notes``, it also has the unusual but valid states, which have ``is_note``.
+        These include every pod that has been unready or overdue for deletion for 20 s without a
+        finding, except a deleted pod within its grace period.  With ``strict_probes``, a new
+        container's failing probe is a finding immediately, instead of after two minutes.
+        """
+        machines = self._machines
+        findings, _ = await lasting_findings.settled_findings(
+            self._api.client, machines.status, machines.transport, strict_probes=strict_probes
+        )
+        return [each for each in findings if notes or not each.is_note]
+
+    async def changes(self) -> list[Change]:
+        """Return what users and their programs have changed, like ``podwire changes``.
+
+        The list is oldest first.  It has the changes of objects, the commands that have changed a
+        machine or a pod, and the active faults.  The journal is bounded, and the changes of a
+        component that does not respond are missing.
+        """
+        machines = self._machines
+        listed = await all_changes.all_changes(
+            self._api.client, await machines.status(), machines.transport
+        )
+        return listed.select()
+
+    @block
+    def capture(
+        self, where: str, interface: str = "eth0", *, namespace: str = "default"
+    ) -> AbstractAsyncContextManager[list[CapturedPacket]]:
+        """Capture the IP packets of an interface during an ``async with`` block.
+
+        ``where`` and ``namespace`` name a node or pod as for ``exec``; ``interface`` is one of its
+        interfaces.
+        The block receives a list of ``CapturedPacket``, which is complete after the block exits.
+
+        Raises ``ApiError`` if the pod does not exist, ``UsageError`` for an unknown interface, and
+        ``PodwireError`` if the node has crashed, hangs or is powered off.
+        """
+        check_text("capture", where, "pass one name")
+        return self._capture(where, interface, namespace)
+
+    @contextlib.asynccontextmanager
+    async def _capture(
+        self, where: str, interface: str, namespace: str
+    ) -> AsyncGenerator[list[CapturedPacket]]:
+        namespace, where = await locate_pod(self._api.client, where, namespace)
+        capture = self._machines.capture(self._api.client, namespace, where, interface)
+        async with self._shortcut.checking(capture, self._machines, where, interface) as packets:
+            yield packets
+
+    @fault
+    def cut(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        one_way: bool = False,
+        namespace: str = "default",
+        warn_if_missed: bool = True,
+    ) -> AbstractAsyncContextManager[InjectedFault]:
+        """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
+
+        ``near`` and ``far`` are the two sides of the link.  Each is a comma-separated list of
+        machines (nodes, clients, routers, racks, zones, ``controlplane``, ``etcd``) or of pods: a
+        pod's name, a workload such as ``deployment/web``, ``service/web``, or a label selector such
+        as ``app=web``.  ``deployment/web#0`` is the pod that is replica 0 at present.  These are
+        looked up in ``namespace`` unless they start with ``NAMESPACE/``, and the fault also applies
+        to pods that match later.  Without ``far``, ``near`` is isolated from everything.  With
+        ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
+
+        The block receives an ``InjectedFault``, which counts the packets that the fault matches.
+        If your programs send packets and the fault matches none, a ``RuntimeWarning`` names their
+        path, unless you pass ``warn_if_missed=False``.
+
+        Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
+        """
+        return self._inject_link(
+            "cut", near, far, warn_if_missed, one_way=one_way, namespace=namespace
+        )
+
+    @fault
+    def impair(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        loss: float | str = 0,
+        delay: float | str = 0,
+        jitter: float | str = 0,
+        rate: int | str = 0,
+        duplicate: float | str = 0,
+        reorder: float | str = 0,
+        corrupt: float | str = 0,
+        mtu: int = 0,
+        port: int = 0,
+        one_way: bool = False,
+        namespace: str = "default",
+        warn_if_missed: bool = True,
+    ) -> AbstractAsyncContextManager[InjectedFault]:
+        """Degrade a link during an ``async with`` block, like ``podwire impair``.
+
+        ``near``, ``far``, ``one_way`` and ``namespace`` select the link as for ``cut``.  ``loss``,
+        ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered packets
+        skip the delay.  ``delay`` is the added latency and ``jitter`` its random variation, both in
+        seconds.  ``rate`` is a bandwidth limit in bits per second.  IP packets longer than ``mtu``
+        bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
+        pods on at least one side.  The value 0 disables each setting.  The effects of nested
+        blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
+        ``"500kbit"``.  The block receives an ``InjectedFault``, and ``warn_if_missed`` applies, as
+        for ``cut``.
+
+        Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
+        set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and with other
+        settings it causes a ``RuntimeWarning``.
+        """
+        percentages = {"loss": loss, "duplicate": duplicate, "reorder": reorder, "corrupt": corrupt}
+        others = {"delay": delay, "jitter": jitter, "rate": rate, "port": port, "mtu": mtu}
+        settings = percentages | others
+        impairment = impairment_of(settings)
+        check_impairment(impairment)
+        if warning := ineffective_setting(impairment):
+            show_warning(warning, RuntimeWarning, stacklevel=3)
+        return self._inject_link(
+            "impair", near, far, warn_if_missed, one_way=one_way, namespace=namespace, **settings
+        )
+
+    async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
+        """Reset established TCP connections, like ``podwire reset``, and return their number.
+
+        ``near``, ``far`` and ``namespace`` name the two ends as for ``cut``; a node includes its
+        pods.  Without ``far``, all connections of ``near`` are reset.  Both ends see ECONNRESET,
+        and new connections work.
+
+        Raises ``UsageError`` for an unknown name.
+        """
+        return await self._act("reset", near, far, namespace)
+
+    async def _injector(self) -> Injector:
+        injector = await self._machines.injector(self._api.client)
+        injector.remember_in(self._machines.listings)
+        injector.number_replicas_in(self._machines.replicas)
+        return injector
+
+    async def _act(self, name: str, near: str, far: str | None, namespace: str) -> int:
+        """Inject a kind of fault that happens once, and return its count."""
+        kind = KINDS[name]
+        _check_targets(kind, near, far)
+        with python_remedies():
+            injector = await self._injector()
+            link = await injector.plan_action(kind, near, far, namespace)
+            count = await injector.act(kind, link)
+        self._journal.add(f"{kind}: {counted(count, kind.unit)} of {link.link}")
+        return count
+
+    @contextlib.asynccontextmanager
+    async def _inject(
+        self, name: str, near: str, far: str | None = None, /, **options: object
+    ) -> AsyncGenerator[None]:
+        """Keep a kind of fault active during the block."""
+        async with self._active(*await self._plan(name, near, far, options)):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _inject_link(
+        self, name: str, near: str, far: str | None, warn_if_missed: bool, /, **options: object
+    ) -> AsyncGenerator[InjectedFault]:
+        """Keep a link fault active during the block, and count its packets."""
+        injector, faults = await self._plan(name, near, far, options)
+        counted_faults = self._machines.counted_faults
+        links = [each for each in injector.as_stored(faults) if isinstance(each, LinkFault)]
+        injected = await counted_faults.prepare(links)
+        async with self._active(injector, faults, injected._final_count):
+            counted_faults.begin(injected)
+            began_at = cluster_time()
+            try:
+                yield injected
+            except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
+                warn_if_missed = False  # the block has not sent all that it was meant to
+                raise
+            finally:
+                await counted_faults.end(injected)
+                if warn_if_missed:
+                    has_others = self._journal.count_faults_since(began_at) > 1
+                    period = Period(cluster_time() - began_at, has_others)
+                    counted_faults.warn_if_missed(injected, period)
+
+    async def _plan(
+        self, name: str, near: str, far: str | None, options: dict[str, object]
+    ) -> tuple[Injector, Sequence[Fault]]:
+        kind = KINDS[name]
+        _check_targets(kind, near, options.get("nodes", far))
+        injector = await self._injector()
+        faults = await injector.plan(kind, near, far, **options)
+        for warning in await injector.incident_warnings(faults):
+            show_warning(warning, RuntimeWarning, stacklevel=4)
+        return injector, faults
+
+    @contextlib.asynccontextmanager
+    async def _active(
+        self,
+        injector: Injector,
+        faults: Sequence[Fault],
+        count: Callable[[], FaultCount] | None = None,
+    ) -> AsyncGenerator[None]:
+        if any(isinstance(each, ProcessFault) and not each.program for each in faults):
+            await self._machines.counted_faults.save()
+        began_at = cluster_time()
+        with contextlib.ExitStack() as stack:
+            crashed = await self._crashed_by(faults, injector)
+            for replica, with_node in crashed:
+                stack.enter_context(replica.crashing(with_node=with_node))
+            for replica, _ in crashed:
+                await replica.until_flushed()
+            await injector.add(faults)
+        try:
+            kills = any(isinstance(each, ProcessFault) and not each.keeps_state for each in faults)
+            with self._journal.fault(
+                "; ".join(map(str, faults)), began_at, kills=kills, count=count
+            ):
+                yield
+        finally:
+            await (await self._injector()).heal(faults)
+
+    async def _crashed_by(
+        self, faults: Sequence[Fault], injector: Injector
+    ) -> list[tuple[Replica, bool]]:
+        """Return the served programs that faults crash, and whether their node crashes too."""
+        pods, nodes = set(), set()
+        for each in faults if self._served else ():
+            if isinstance(each, ProcessFault) and each.kind == CRASH:
+                if each.pods is not None:
+                    found = await injector._resolver.pods_of(each.pods)
+                    pods |= {(each.pods.namespace, pod["metadata"]["name"]) for pod in found}
+                elif not each.program:
+                    nodes.add(each.machine)
+        return [
+            (replica, node in nodes)
+            for (namespace, pod, node), replica in self._served.items()
+            if (namespace, pod) in pods or node in nodes
+        ]
+
+    @fault
+    def crash(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
+
+        A pod closes its connections as a killed process does; those of a node are reset.
+
+        ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
+        ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
+        A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
+        ``weave``, ``weave-npc`` and ``gossip``, depending on the network.  A client, a router, its
+        daemon (``tor-0/bird``) and all machines of a rack or zone can fail too.
+
+        Pods are named as for ``cut``, in ``namespace``.  Their containers exit with code 137.  A
+        workload, Service or selector means all its pods, including later ones; with ``one=True``
+        it means the one that ``exec`` would choose.
+
+        Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
+        not ready within 60 seconds.
+        """
+        return self._inject("crash", machine, namespace=namespace, one=one)
+
+    @fault
+    def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
+        """Power off a node or server, and restart it when the ``async with`` block exits.
+
+        It stops responding without resetting its connections.  ``machine`` is a node, a client, a
+        router, a rack, a zone, ``controlplane`` or ``etcd``.
+
+        Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
+        not ready within 60 seconds.
+        """
+        return self._inject("poweroff", machine)
+
+    @fault
+    def hang(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Freeze a node, server, program or pod until the ``async with`` block exits.
+
+        It stops responding but keeps its state.  ``machine``, ``namespace`` and ``one`` are the
+        same as for ``crash``.
+
+        Raises ``UsageError`` for an unknown name.
+        """
+        return self._inject("hang", machine, namespace=namespace, one=one)
+
+    @fault
+    def slow(
+        self,
+        machine: str,
+        *,
+        delay: float | str = 0.5,
+        namespace: str = "default",
+        one: bool = False,
+    ) -> AbstractAsyncContextManager[None]:
+        """Delay the responses of a node, server, program or pod during an ``async with`` block.
+
+        ``machine``, ``namespace`` and ``one`` are the same as for ``crash``.  ``delay`` is the
+        maximum added latency in seconds, or a string such as ``"2s"``: more than 0
+        and at most 60.
+
+        Raises ``UsageError`` for an unknown name or a delay out of range.
+        """
+        delay_s = parse_setting("delay", delay)
+        return self._inject("slow", machine, delay=delay_s, namespace=namespace, one=one)
+
+    @fault
+    def incident(
+        self, name: str, nodes: str | None = None, *, probability: float | str = 100
+    ) -> AbstractAsyncContextManager[None]:
+        """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
+
+        ``name`` is ``dns-race``, ``snat-race``, ``vxlan-checksum`` or ``invalid-reset``.
+        ``nodes`` is a comma-separated list; the default is all nodes, including those added later.
+        ``probability`` is the percentage of the susceptible packets that trigger the bug.  In
+        nested blocks, the innermost one applies.
+
+        Raises ``UsageError`` for an unknown name or node, or a probability out of range.  An
+        incident that a node's configuration rules out causes a ``RuntimeWarning``.
+        """
+        return self._inject("incident", name, nodes=nodes, probability=probability)
+
+    async def delete_pod(self, name: str, *, namespace: str = "default") -> str | None:
+        """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.
+
+        ``name`` and ``namespace`` name pods as for ``cut``.  Of several, the oldest is deleted.
+        The result is None if all are already terminating or gone.  Only a controller recreates it.
+
+        Raises ``UsageError`` for an unknown name.
+        """
+        injector, target = await self._plan_disruption("delete_pod", name, namespace)
+        pods = await injector._resolver.pods_of(target)
+        if (pod := await disruptions.delete_oldest(self._api.client, pods)) is None:
+            return None
+        self._note_disrupted("delete_pod: deleted", pod)
+        return name_of(pod)
+
+    async def rollout_restart(self, name: str, *, namespace: str = "default") -> None:
+        """Start to replace the pods of a workload, like ``kubectl rollout restart``.
+
+        ``name`` is a Deployment, StatefulSet or DaemonSet in ``namespace``, such as
+        ``deployment/web``.  ``wait`` returns when the rollout is complete.
+
+        Raises ``UsageError`` for any other name, and for a workload that is paused, or whose
+        update strategy is ``OnDelete`` or has a partition.
+        """
+        _, workload = await self._plan_disruption("rollout_restart", name, namespace)
+        await disruptions.restart(self._api.client, workload, cluster_time())
+        self._disrupted.add(workload)
+        self._journal.add(f"rollout_restart: {workload.argument}")
+
+    @fault
+    @contextlib.asynccontextmanager
+    async def drain(self, node: str) -> AsyncGenerator[None]:
+        """Drain a node like ``kubectl drain``, and uncordon it when the ``async with`` block exits.
+
+        The block starts when ``node`` is cordoned and its pods begin to terminate.  Evictions that
+        a PodDisruptionBudget rejects are retried every 5 seconds during the block.  Pods without a
+        controller, those of DaemonSets, and those of the test's sessions stay.  A node that was
+        already cordoned stays cordoned.  In an attached cluster, other users' finished pods stay.
+
+        Raises ``UsageError`` for an unknown node.
+        """
+
+        async def is_chosen(pod: disruptions.Pod) -> bool:
+            is_client = (namespace_of(pod), name_of(pod)) in self._chaos.client_pods
+            if is_client or controller_of(pod) is None:
+                return False
+            return await self._machines.may_delete(self._api.client, dict(pod))
+
+        _, target = await self._plan_disruption("drain", node, "default")
+        on_evict = functools.partial(self._note_disrupted, "drain: evicted")
+        with self._journal.fault(f"{node} is drained", cluster_time()):
+            async with disruptions.draining(self._api.client, target.name, is_chosen, on_evict):
+                yield
+
+    async def _plan_disruption(
+        self, kind: str, name: str, namespace: str
+    ) -> tuple[Injector, Target]:
+        check_text(kind, name, "pass one name")
+        with python_remedies():
+            injector = await self._injector()
+            return injector, await injector.plan_disruption(KINDS[kind], name, namespace)
+
+    @functools.cached_property
+    def _disrupted(self) -> set[Target]:
+        """The workloads that have lost pods since the last ``chaos()`` block began."""
+        return set()
+
+    def _note_disrupted(self, what: str, pod: disruptions.Pod) -> None:
+        self._journal.add(f"{what} pod {key_of(pod)}")
+        if workload := disruptions.workload_of(pod):
+            self._disrupted.add(workload)
+
+    @fault
+    def schedule(
+        self, timetable: Timetable, *, warn_if_missed: bool = True
+    ) -> AbstractAsyncContextManager[None]:
+        """Inject faults at scheduled times during an ``async with`` block.
+
+        ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
+        such as ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of
+        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident``, ``reset``,
+        ``delete_pod``, ``rollout_restart`` and ``drain``, and may set that method's keyword
+        arguments, in the command line's units.
+        ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
+        lasts until the block exits.  A fault that follows another on the same target begins when
+        that one has been healed, which can be later than ``at``.  ``warn_if_missed`` applies to
+        each ``cut`` and ``impair``, except those of a replay file, which never warn.
+
+        If the file is a replay file of the fault search, a pytest test in virtual time that passes
+        is repeated with the file's seed and with nearby faults.
+
+        Raises ``UsageError`` for an invalid entry, or if two faults of one machine overlap.  Names
+        are checked when the block is entered, except for pods that it may still create.  If a
+        fault cannot be injected, the block is cancelled and raises that error.
+        """
+        entries = schedules.read_timetable(timetable)
+        if self._chaos.on_schedule is not None and isinstance(timetable, str | os.PathLike):
+            # The pytest plugin also tries the nearby runs of a replay file.
+            replacement = self._chaos.on_schedule(os.fspath(timetable))
+            if replacement is not None:
+                return replacement
+        warns = warn_if_missed and not schedules.is_replay(timetable)
+        return schedules.keep_schedule(
+            self, entries, self._machines.node_name, self._injector, warn_if_missed=warns
+        )
+
+    @fault
+    @contextlib.asynccontextmanager
+    async def sysctl(self, node: str, name: str, value: object) -> AsyncGenerator[None]:
+        """Set a kernel parameter of a node, and restore it when the ``async with`` block exits.
+
+        ``name`` and ``value`` are passed to ``sysctl -w`` on ``node``.  For example, setting
+        ``net.netfilter.nf_conntrack_max`` to 1 emulates a full conntrack table.
+
+        Raises ``PodwireError`` if the node rejects the name or the value.
+        """
+        async with node_settings.sysctl(self, node, name, value):
+            with self._journal.fault(f"{node} has {name}={value}", cluster_time()):
+                yield
+
+    @fault
+    @contextlib.asynccontextmanager
+    async def mtu(self, node: str, size: int, *, interface: str = "eth0") -> AsyncGenerator[None]:
+        """Set the MTU of a node's interface, and restore it when the ``async with`` block exits.
+
+        ``size`` is the new MTU of ``interface`` on ``node``, in bytes.
+
+        Raises ``PodwireError`` if the interface does not exist or rejects the size.
+        """
+        async with node_settings.mtu(self, node, interface, size):
+            with self._journal.fault(f"{interface} of {node} has the MTU {size}", cluster_time()):
+                yield
+
+
+def _check_targets(kind: FaultKind, first: str, second: object) -> None:
+    """Raise UsageError unless the names of a fault are strings; ``second`` is optional."""
+    where = "link" if kind.shape == "link" else kind.name
+    example = "node-0,node-1" if kind.lasts else "web,client"
+    several = f"separate several names with commas: '{example}'"
+    check_text(where, first, several if kind.has_sides else "pass one name")
+    if second is not None:
+        check_text(where, second, several)
+    # Label selectors have commas too.
+    if kind.shape == "process" and "," in first and not set(first) & set("=!("):
+        advice = "use one block for each, or a Service, a workload or a label selector"
+        raise UsageError(f"{kind} takes one name, got {first!r}: {advice}")
+
+
+def _checked(ip_version: int | None) -> int:
+    if ip_version not in (None, 4, 6):
+        raise UsageError(f"ip_version must be 4, 6 or None, got {ip_version!r}")
+    return int(ip_version or 0)

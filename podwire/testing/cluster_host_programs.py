@@ -1,0 +1,324 @@
+"""``Cluster.run``: host programs as the containers of pods."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import functools
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, overload
+
+from podwire.cluster.client.program_pods import (
+    LABEL,
+    Pod,
+    host_program_pod,
+    program_pod,
+    target_port,
+)
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.real_time import require_linux
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.testing.advice import advised, state_of_pods
+from podwire.testing.backends.processes import RealTime
+from podwire.testing.blocks import block, check_switches
+from podwire.testing.cluster_objects import TIMEOUT_S
+from podwire.testing.cluster_programs import ClusterPrograms
+from podwire.testing.known_exits import ObservedProcess
+from podwire.testing.serving import host_programs
+from podwire.testing.serving.calls import bind_call
+from podwire.testing.serving.host_health import HostProgram, showing_output
+from podwire.testing.serving.host_replicas import (
+    REPLICA_LABEL,
+    create_replicas,
+    replica_names,
+    replica_service,
+)
+from podwire.testing.serving.manifests import spreading
+from podwire.testing.serving.process import check_startup_timeout
+from podwire.testing.watches import all_of, time_limit
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+    from contextlib import AbstractAsyncContextManager
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.testing.serving.host_replicas import Replica
+
+
+class _Backend(NamedTuple):
+    """What a Service requires of its pods."""
+
+    labels: dict[str, str]
+    ports: Sequence[int] = ()
+    # The port on which the program must listen, and the one that its readiness probe checks.
+    port: int | None = None
+    ready_port: int | None = None
+
+
+def _concurrent_stacks(
+    stack: contextlib.AsyncExitStack, count: int
+) -> list[contextlib.AsyncExitStack]:
+    """Return stacks that ``stack`` closes concurrently, since a replica may wait for its peers."""
+    stacks = [contextlib.AsyncExitStack() for _ in range(count)]
+    stack.push_async_callback(lambda: all_of(*(each.aclose() for each in stacks)))
+    return stacks
+
+
+def _pod_template(pod: Object, backend: _Backend, account: str, *, restarts: bool) -> Object:
+    template = host_program_pod(pod, backend.ready_port, account)
+    # Without restarts, a program that exits successfully completes its pod.
+    template["spec"]["restartPolicy"] = "Always" if restarts else "OnFailure"
+    return template
+
+
+def _checked_commands(
+    argv: Sequence[str] | Callable[[Replica], Sequence[str]],
+    members: Sequence[Replica],
+    options: dict[str, Any],
+) -> list[Sequence[str]]:
+    commands = [argv(member) if callable(argv) else argv for member in members]
+    for command in commands:
+        host_programs.check_command(command, options)
+    return commands
+
+
+class ClusterHostPrograms(ClusterPrograms):
+    """Host commands that run as pods."""
+
+    @overload
+    def run(
+        self,
+        argv: Sequence[str] | Callable[[Replica], Sequence[str]],
+        *,
+        name: str,
+        port: int | None = None,
+        ports: Sequence[int] = (),
+        node: str = "",
+        namespace: str = "default",
+        service_account: str = "",
+        replicas: None = None,
+        ready: Callable[[Replica], Awaitable[object]] | None = None,
+        restart: bool = False,
+        startup_timeout: float | None = None,
+        **options: Any,
+    ) -> AbstractAsyncContextManager[asyncio.subprocess.Process]: ...
+
+    @overload
+    def run(
+        self,
+        argv: Sequence[str] | Callable[[Replica], Sequence[str]],
+        *,
+        name: str,
+        port: int | None = None,
+        ports: Sequence[int] = (),
+        node: str = "",
+        namespace: str = "default",
+        service_account: str = "",
+        replicas: int,
+        ready: Callable[[Replica], Awaitable[object]] | None = None,
+        restart: bool = False,
+        startup_timeout: float | None = None,
+        **options: Any,
+    ) -> AbstractAsyncContextManager[dict[str, asyncio.subprocess.Process]]: ...
+
+    @block
+    @contextlib.asynccontextmanager
+    async def run(
+        self,
+        argv: Sequence[str] | Callable[[Replica], Sequence[str]],
+        *,
+        name: str,
+        port: int | None = None,
+        ports: Sequence[int] = (),
+        node: str = "",
+        namespace: str = "default",
+        service_account: str = "",
+        replicas: int | None = None,
+        ready: Callable[[Replica], Awaitable[object]] | None = None,
+        restart: bool = False,
+        startup_timeout: float | None = None,
+        **options: Any,
+    ) -> AsyncGenerator[asyncio.subprocess.Process | dict[str, asyncio.subprocess.Process]]:
+        """Run a host command as a pod during an ``async with`` block.
+
+        ``argv`` is the command and its arguments.  ``name``, ``node`` and ``namespace`` are the
+        same as for ``serve``.  With a ``port``, the pod is behind a Service, and the block starts
+        when the command listens and all nodes can reach it.  ``ports`` are further ports of the
+        Service, which are not waited for.  The command has the in-cluster configuration of
+        ``service_account``.  ``options`` are passed to ``asyncio.create_subprocess_exec``, for
+        example ``cwd``, ``env`` and ``stdout``; ``logs`` shows the output in any case.
+
+        The block receives an ``asyncio.subprocess.Process``, which represents all runs of the
+        command: faults restart the command behind it.  It exits with the command's exit code when
+        the command exits by itself, and is terminated when the block exits.
+
+        With ``replicas``, the pods are ``NAME-0``, ``NAME-1`` and so on, each with a Service of its
+        name.  They start concurrently, and the block receives their processes by name.  ``argv``
+        can be a function that receives a ``Replica``, prepares its directory and returns its
+        command; it is called once for each pod.
+
+        ``ready`` is a coroutine function that receives a ``Replica``.  It is called in that pod
+        until it returns a true value, before the block starts and at the end of each ``chaos``
+        block.  With ``restart=True``, a command that exits by itself starts again after a second.
+
+        Raises ``PodwireError`` if the command exits before it listens or is ready, ``TimeoutError``
+        if either takes longer than ``startup_timeout`` seconds (default 30), and ``UsageError`` if
+        the command does not exist, or in virtual time.
+        """
+        if not isinstance(self._machines, RealTime):
+            raise UsageError("host programs cannot run in virtual time")
+        require_linux("Cluster.run()")
+        check_switches(restart=restart)
+        check_startup_timeout(startup_timeout)
+        names = replica_names(name, replicas)
+        async with contextlib.AsyncExitStack() as stack:
+            root = stack.enter_context(tempfile.TemporaryDirectory(prefix="podwire-run-"))
+            members = create_replicas(names, Path(root))
+            commands = _checked_commands(argv, members, options)
+            await self._check_name_is_free(name, namespace)
+
+            backend = await self._expose(stack, name, namespace, port, ports, bool(replicas))
+            template = program_pod(name, namespace, backend.labels, await self._prepare_pod(node))
+            template = _pod_template(template, backend, service_account, restarts=restart)
+            if replicas:
+                pods = await self._replica_pods(stack, template, names, backend.ports)
+            else:
+                pods = [await self._program_pod(stack, template)]
+
+            keepers = _concurrent_stacks(stack, len(pods))
+            programs = []
+            for member, pod, command, keeper in zip(members, pods, commands, keepers, strict=True):
+                marker = Path(root, f".{pod.name}.stopped")
+                kept = host_programs.kept(pod, command, marker, restarts=bool(restart), **options)
+                process = await keeper.enter_async_context(kept)
+                program = HostProgram(
+                    pod=pod,
+                    command=command[0],
+                    process=process,
+                    handle=ObservedProcess(process),
+                    port=backend.port,
+                    ready=None if ready is None else bind_call(ready, [member]),
+                    restarts=restart,
+                    limit_s=startup_timeout or TIMEOUT_S,
+                    stop_marker=marker,
+                )
+                programs.append(program)
+            await self._register(stack, programs, name if backend.ports else "")
+            processes: dict[str, asyncio.subprocess.Process] = {
+                program.pod.name: program.handle for program in programs
+            }
+            yield processes if replicas else processes[name]
+
+    async def _expose(
+        self,
+        stack: contextlib.AsyncExitStack,
+        name: str,
+        namespace: str,
+        port: int | None,
+        ports: Sequence[int],
+        has_replicas: bool,
+    ) -> _Backend:
+        """Provide the Service of a program that has ports, until ``stack`` closes."""
+        numbers = host_programs.service_ports(port, ports)
+        if not numbers:
+            return _Backend({LABEL: name})
+        new = host_programs.new_service(name, namespace, numbers)
+        if has_replicas:  # peers use the Services of the single replicas
+            new["spec"].pop("publishNotReadyAddresses", None)
+        service = await self._program_service(stack, new, ports)
+        listening = None if port is None else target_port(service, port)
+        has_probe = has_replicas or host_programs.may_delay_readiness(service)
+        return _Backend(
+            labels=service["spec"].get("selector") or {LABEL: name},
+            ports=[*dict.fromkeys(target_port(service, number) for number in numbers)],
+            port=listening,
+            ready_port=listening if has_probe else None,
+        )
+
+    async def _register(
+        self, stack: contextlib.AsyncExitStack, programs: Sequence[HostProgram], service: str
+    ) -> None:
+        """Wait for the programs to start, and let ``chaos`` watch them until ``stack`` closes."""
+        await all_of(*(self._until_started(each, service) for each in programs))
+        for program in programs:
+            self._host_programs.append(program)
+            stack.callback(self._host_programs.remove, program)
+
+    async def _until_started(self, program: HostProgram, service: str) -> None:
+        """Wait until a program is ready, and until its Service, if any, forwards to it."""
+        machines, client, pod = self._machines, self._api.client, program.pod
+        async with showing_output(machines, client, pod.namespace, pod.name):
+            await program.until_listening(machines, client)
+            missing = f"pod/{pod.name} was not ready"
+            state = functools.partial(state_of_pods, self._api, pod.namespace, name=pod.name)
+            async with time_limit(TIMEOUT_S, missing, "see cluster.diagnose()", state):
+                await host_programs.until_ready(client, pod, program.process)
+            await program.until_check_passes(machines, client)
+            if service and program.process.returncode is None:
+                await self._until_served(service, pod)
+
+    async def _until_served(self, service: str, pod: Pod) -> None:
+        """Wait until all nodes send traffic for a Service to a pod."""
+        ips = pod_ips(await self._api.client.get(PODS, pod.namespace, pod.name))
+        await self._until_forwarded(service, pod.namespace, pod.name, ips)
+
+    async def _replica_pods(
+        self,
+        stack: contextlib.AsyncExitStack,
+        template: Object,
+        names: Sequence[str],
+        ports: Sequence[int],
+    ) -> list[Pod]:
+        """Create a pod and a Service for each name until ``stack`` closes."""
+        namespace, pods = namespace_of(template), []
+        for name in names:
+            await self._create(stack, SERVICES, replica_service(name, namespace, ports))
+            new = copy.deepcopy(template)
+            new["metadata"]["name"] = name
+            new["metadata"]["labels"][REPLICA_LABEL] = name
+            new["spec"]["affinity"] = spreading(template["metadata"]["labels"])
+            pods.append(await self._program_pod(stack, new))
+        # Peers look each other up when they start, and DNS would cache a missing name.
+        for pod in pods:
+            await self._until_served(pod.name, pod)
+        return pods
+
+    async def _program_service(
+        self, stack: contextlib.AsyncExitStack, new: Object, required: Sequence[int]
+    ) -> Object:
+        """Create a Service until ``stack`` closes, unless one exists with ``required`` ports."""
+        name = name_of(new)
+        service = await self._find(SERVICES, namespace_of(new), name)
+        if service is None:
+            service = await self._create(stack, SERVICES, new)
+        if missing := {*required} - {each["port"] for each in service["spec"].get("ports") or ()}:
+            raise UsageError(
+                f"service/{name} exists without port {min(missing)}: add the port to the Service"
+            )
+        return service
+
+    async def _program_pod(self, stack: contextlib.AsyncExitStack, new: Object) -> Pod:
+        """Create a pod until ``stack`` closes, and wait until it has its network."""
+        created = await self._create(stack, PODS, new)
+        pod = Pod(self.name, namespace_of(new), name_of(new), created["metadata"]["uid"])
+        missing = f"pod/{pod.name} did not start"
+        state = functools.partial(state_of_pods, self._api, pod.namespace, name=pod.name)
+        async with time_limit(TIMEOUT_S, missing, "see cluster.diagnose()", state):
+            await host_programs.until_addressed(self._api.client, pod)
+        if self._machines.run_id:  # its node may be in a container, or on another machine
+            await asyncio.to_thread(host_programs.check_joinable, pod)
+        return pod
+
+    async def _create(
+        self, stack: contextlib.AsyncExitStack, resource: Resource, new: Object
+    ) -> Object:
+        """Create an object until ``stack`` closes."""
+        async with advised(self._api, namespace_of(new)):
+            created = await self._api.client.create(resource, new)
+        stack.push_async_callback(self._remove, resource, namespace_of(new), name_of(new))
+        return created

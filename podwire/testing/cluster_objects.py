@@ -1,0 +1,245 @@
+"""The methods of ``podwire.Cluster`` for API objects, commands and logs."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from typing import TYPE_CHECKING, Final, Literal, overload
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.text.printable import printable
+from podwire.emulator.kube.client.pod_references import locate_pod
+from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
+from podwire.testing.advice import advised, explain_state, state_of_service
+from podwire.testing.blocks import check_switches, check_text
+from podwire.testing.cluster_lifecycle import ClusterLifecycle
+from podwire.testing.commands import check_exit_code
+from podwire.testing.conditions import (
+    UnreachableError,
+    concerns_exit,
+    parse_condition,
+    why_unreachable,
+)
+from podwire.testing.event_loop import running_loop
+from podwire.testing.known_exits import Awareness
+from podwire.testing.objects import read_manifest
+from podwire.testing.watches import time_limit, until, until_served
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.testing.objects import Manifest
+    from podwire.testing.observed import Completed
+
+# The default timeout of operations.
+TIMEOUT_S: Final = 30.0
+
+
+class ClusterObjects(ClusterLifecycle):
+    """Objects, and commands in pods and on nodes."""
+
+    async def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
+        """Create or update objects with server-side apply, and return them as stored.
+
+        ``manifest`` is the path of a file or directory, a YAML or JSON string (multi-line, or
+        starting with ``{``), a mapping, or an iterable of mappings.  Objects without a namespace
+        are created in ``namespace``.  Text is read as by kubectl; a key with two different values
+        causes a ``RuntimeWarning``.  Each warning of the API server is shown as a ``UserWarning``.
+
+        Raises ``UsageError`` for an unreadable manifest or an unknown kind, and ``ApiError`` if the
+        API server rejects an object, for example because of an unknown field.
+        """
+        return await self._api.apply(read_manifest(manifest), namespace)
+
+    async def get(self, name: str, *, namespace: str = "default") -> Object:
+        """Return an object as a dictionary.
+
+        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
+        ``namespace``.
+
+        Raises ``UsageError`` for a malformed name or an unknown kind, and ``ApiError`` if the
+        object does not exist.
+        """
+        resource, namespace, name = await self._resolve(name, namespace)
+        async with advised(self._api, namespace):
+            found = await self._api.client.get(resource, namespace, name)
+        if resource == PODS:
+            self._known_exits.note(found, Awareness.SEEN)
+        return found
+
+    async def delete(self, name: str, *, namespace: str = "default") -> None:
+        """Delete an object and its dependents, without waiting for them to disappear.
+
+        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
+        ``namespace``.
+
+        Raises ``UsageError`` for a malformed name or an unknown kind, and ``ApiError`` if the
+        object does not exist.
+        """
+        resource, namespace, name = await self._resolve(name, namespace)
+        client = self._api.client
+        async with advised(self._api, namespace):
+            await client.delete(resource, namespace, name, propagation_policy="Background")
+
+    @overload
+    async def wait(  # type: ignore[overload-overlap]  # "delete" is a str too
+        self,
+        name: str,
+        condition: Literal["delete"],
+        *,
+        namespace: str = "default",
+        timeout: float = TIMEOUT_S,
+    ) -> None: ...
+
+    @overload
+    async def wait(
+        self,
+        name: str,
+        condition: str = "ready",
+        *,
+        namespace: str = "default",
+        timeout: float = TIMEOUT_S,
+    ) -> Object: ...
+
+    async def wait(
+        self,
+        name: str,
+        condition: str = "ready",
+        *,
+        namespace: str = "default",
+        timeout: float = TIMEOUT_S,
+    ) -> Object | None:
+        """Wait until an object meets a condition, and return it, or None if it was deleted.
+
+        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
+        ``namespace``.  ``condition`` is ``ready`` (a pod is ready, a rollout is complete, a Job has
+        succeeded), ``served`` (all nodes forward a Service's traffic to its pods), or a condition
+        of ``kubectl wait --for``: ``create``, ``delete``, ``condition=Available`` or
+        ``jsonpath={.status.x}=1``.
+
+        Raises ``TimeoutError`` after ``timeout`` seconds, with the last status and warning of the
+        object and of a pod that it waits for, and ``UsageError`` for an unknown kind or condition.
+        If the object can no longer meet the condition, such as a failed Job or pod, the error is
+        raised immediately, with the reason; it is then also a ``PodwireError``.
+        """
+        return await self._wait(name, condition, namespace, timeout, is_by_test=True)
+
+    async def _wait(
+        self,
+        name: str,
+        condition: str,
+        namespace: str,
+        timeout: float = TIMEOUT_S,
+        *,
+        is_by_test: bool = False,
+    ) -> Object | None:
+        """Wait for a condition; only the test's own wait makes an exit known to it."""
+        resource, namespace, key = await self._resolve(name, namespace)
+        if condition == "served" and resource == SERVICES:
+            return await self._until_service_is_served(namespace, key, timeout)
+        is_met = parse_condition(condition)
+        last: dict[str, Object] = {}
+        missing = "the API server has not responded"
+
+        def look(found: dict[str, Object]) -> bool:
+            nonlocal missing
+            missing = "it does not exist"
+            last.clear()
+            last.update(found)
+            return is_met(found.get(key)) or bool(why_unreachable(found.get(key), condition))
+
+        try:
+            async with asyncio.timeout(timeout):
+                await until(self._api.client, resource, namespace, look, name=key)
+        except TimeoutError:
+            state = missing
+            if key in last:
+                state = await explain_state(self._api, last[key])
+            raise TimeoutError(f"{name}: not {condition} within {timeout:g} s: {state}") from None
+        if is_by_test and resource == PODS and key in last:
+            if not is_met(last[key]):
+                self._known_exits.note(last[key], Awareness.SEEN)  # the error has the exit code
+            elif concerns_exit(condition):
+                self._known_exits.note(last[key], Awareness.AWAITED)
+        if not is_met(last.get(key)):
+            reason = printable(why_unreachable(last[key], condition))
+            state = await explain_state(self._api, last[key])
+            raise UnreachableError(f"{name}: will never be {condition}: {reason}; {state}")
+        return last.get(key)
+
+    async def _until_service_is_served(self, namespace: str, name: str, timeout_s: float) -> Object:
+        client = self._api.client
+        missing = f"service/{name}: not all nodes forward its traffic to a pod"
+        advice = f"check cluster.get('service/{name}') and cluster.get('endpoints/{name}')"
+        state = functools.partial(state_of_service, self._api, namespace, name)
+        async with time_limit(timeout_s, missing, advice, state):
+            found = await until(client, SERVICES, namespace, bool, name=name)
+            await until_served(client, self._machines, namespace, name)
+        return found[name]
+
+    async def _resolve(self, name: str, namespace: str) -> tuple[Resource, str, str]:
+        kind, slash, key = name.partition("/")
+        if not slash:
+            raise UsageError(f"{name!r}: expected KIND/NAME, such as deployment/web")
+        resource = (await self._api.kind(kind)).resource
+        key = self._machines.node_name(key) if resource == NODES else key
+        return resource, namespace if resource.namespaced else "", key
+
+    async def exec(
+        self,
+        where: str,
+        *argv: str,
+        stdin: str = "",
+        container: str = "",
+        namespace: str = "default",
+        check: bool = False,
+    ) -> Completed:
+        """Run a command in a pod or on a node, and return its ``Completed`` result.
+
+        ``where`` is a node (like ``podwire exec``) or a pod in ``namespace`` (like ``kubectl
+        exec``).  ``argv`` is the command and its arguments, and ``stdin`` its standard input.
+        ``container`` selects a container of the pod.  A workload such as ``deployment/web``,
+        ``service/web`` or a label selector means one of its pods, a ready one if possible; without
+        any it raises ``UsageError``.
+
+        A non-zero exit code is an error only with ``check=True``, which raises ``PodwireError``
+        with the end of the output.  Raises ``ApiError`` if the pod does not exist, and
+        ``PodwireError`` if the command cannot be started, for example because the node has
+        crashed, hangs or is powered off.
+        """
+        check_switches(check=check)
+        for word in (where, *argv):
+            check_text("exec", word, "pass each word as a separate argument")
+        if self._machines.find(where) is not None:
+            command, began_at = " ".join((*argv, stdin)), running_loop().time()
+            done = await self._machines.run_on_node(where, argv, stdin)
+            await self._shortcut.check_command(self._machines, where, command, began_at)
+        else:
+            api = self._api.client
+            async with advised(self._api, namespace):
+                namespace, pod = await locate_pod(api, where, namespace)
+                done = await self._machines.run_in_pod(api, namespace, pod, argv, container, stdin)
+        if check:
+            check_exit_code(where, argv, done)
+        return done
+
+    async def logs(
+        self,
+        pod: str,
+        *,
+        container: str = "",
+        previous: bool = False,
+        namespace: str = "default",
+    ) -> str:
+        """Return the log that a container has written so far, like ``kubectl logs``.
+
+        ``pod`` and ``namespace`` name a pod as for ``exec``; ``container`` selects a container.
+        With ``previous=True``, the log is that of the instance before the last restart.
+
+        Raises ``ApiError`` if the pod does not exist, and ``PodwireError`` if there is no such log.
+        """
+        check_switches(previous=previous)
+        client = self._api.client
+        async with advised(self._api, namespace):
+            namespace, pod = await locate_pod(client, pod, namespace)
+            return await self._machines.logs(client, namespace, pod, container, previous)

@@ -1,0 +1,100 @@
+"""Shows served code its container's service account files, resolv.conf and hosts file.
+
+The files are anonymous temporary files, so nothing remains of them if the test process is killed.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import tempfile
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.files.descriptors import DESCRIPTORS
+from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
+from podwire.testing.instances.instance import State, in_pods
+from podwire.testing.patches.installer import Hook, PatchSet
+from podwire.testing.serving.default_resolvers import (
+    RESOLV_CONF,
+    discarding_pods_resolvers,
+    note_reader,
+)
+
+if TYPE_CHECKING:
+    from podwire.testing.instances.instance import Instance
+
+
+def _on_host(instance: Instance, path: Any) -> Any:
+    """Return the path of the host's file that served code means by ``path``."""
+    if not isinstance(path, str | bytes | PurePath) or instance.state is State.DEAD:
+        return path
+    normal = os.path.normpath(os.fsdecode(path))
+    if normal == ACCOUNT:
+        return DESCRIPTORS  # clients only check that it is a directory
+    directory, _, name = normal.rpartition("/")
+    # Clients prefer this file, which would give the pod the credentials of the user's clusters.
+    if name == "config" and directory == os.path.normpath(os.path.expanduser("~/.kube")):
+        return f"{DESCRIPTORS}/kubeconfig"
+    text = (
+        instance.account.get(name) if directory == ACCOUNT else instance.resolver_files.get(normal)
+    )
+    if text is None:
+        return path
+    if normal == RESOLV_CONF:
+        note_reader(instance)
+    return _path_of_copy(instance, normal, text)
+
+
+def _path_of_copy(instance: Instance, path: str, text: str) -> str:
+    """Return the path of the instance's copy of a file; the first call creates that copy."""
+    if path not in instance.file_copies:
+        file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        instance.sockets[file] = file.close
+        file.write(text.encode())
+        instance.file_copies.setdefault(path, file)  # other threads see it only when it is complete
+    instance.file_copies[path].seek(0)  # on macOS, the new descriptor shares this position
+    return f"{DESCRIPTORS}/{instance.file_copies[path].fileno()}"
+
+
+def _open(
+    instance: Instance, original: Hook, /, path: Any, flags: int, *args: Any, **options: Any
+) -> Any:
+    if (on_host := _on_host(instance, path)) is not path:
+        flags &= ~os.O_NOFOLLOW  # the path of a descriptor is a link, unlike the pod's file
+    return original(on_host, flags, *args, **options)
+
+
+def _stat(instance: Instance, original: Hook, /, path: Any, **options: Any) -> Any:
+    if (on_host := _on_host(instance, path)) is not path:
+        options.pop("follow_symlinks", None)
+    return original(on_host, **options)
+
+
+def _with_paths(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
+    on_host = functools.partial(_on_host, instance)
+    return original(*map(on_host, args), **{key: on_host(each) for key, each in options.items()})
+
+
+def _own_default(instance: Instance, original: Hook, cls: type, *args: Any) -> Any:
+    """``load_incluster_config`` stores the pod's token in a class, which all pods would share."""
+    if cls not in instance.subclasses.values():  # these methods call each other
+        cls = instance.subclasses.setdefault(cls, type(cls.__name__, (cls,), {}))
+    return original(cls, *args)
+
+
+IN_CLUSTER: Final = PatchSet(
+    {
+        "io: open": in_pods(_with_paths),
+        "os: open": in_pods(_open),
+        "os: stat": in_pods(_stat),
+        "ssl.SSLContext: load_verify_locations": in_pods(_with_paths),
+        "kubernetes.client.Configuration: set_default get_default_copy": in_pods(_own_default),
+        "kubernetes.client.Configuration: get_default": in_pods(_own_default),
+        "kubernetes_asyncio.client.Configuration: set_default": in_pods(_own_default),
+        "kubernetes_asyncio.client.Configuration: get_default_copy": in_pods(_own_default),
+        "kubernetes_asyncio.client.Configuration: get_default": in_pods(_own_default),
+    },
+    redirect_builtins=True,
+    around=discarding_pods_resolvers,
+)

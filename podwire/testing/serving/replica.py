@@ -1,0 +1,446 @@
+"""Keeps a served program in step with its pod's container: starts, freezes and kills it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import signal
+import socket
+from collections import deque
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from podwire.cluster.client.container_watch import ContainerFollower
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.net.aio.stack_tls import TlsAccepting
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.testing.instances.errors import ErrorLog, warn
+from podwire.testing.instances.instance import Instance, State, outside_pods
+from podwire.testing.instances.ownership import OlderObjects
+from podwire.testing.serving import signals
+from podwire.testing.serving.default_resolvers import warn_of_foreign_resolvers
+from podwire.testing.serving.failures import explain_failed_start
+from podwire.testing.serving.files import pid_files
+from podwire.testing.serving.network.native_code import wait_for_background_threads
+from podwire.testing.serving.network.ports import Port
+from podwire.testing.serving.network.tcp_transport import (
+    PodTransport,
+    stop_waiting_for_peers,
+)
+from podwire.testing.serving.network.unhooked import explain_unhooked_accept
+from podwire.testing.serving.process import Process
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Awaitable, Callable, Generator
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.testing.backends.machines import Machines
+    from podwire.testing.serving.programs import Program
+
+T = TypeVar("T")
+
+# How often to try to reach a container that has restarted, while its node still boots.
+RETRY_S: Final = 0.05
+# The lifespans of this many exited instances stay stopped; older ones are cancelled.
+MAX_KILLED: Final = 100
+# The objects of this many crashed instances stay in memory; older ones are freed, with their files.
+MAX_CRASHED: Final = 10
+# A socket error waits at most this long for the report that it was caused by the container's exit.
+EXIT_REPORT_S: Final = 5.0
+# The kubelet takes this long to notice the exit of a terminating container.  The pod's network,
+# which it then removes, sends the program's last data in the meantime.
+EXIT_NOTICED_S: Final = 0.5
+# A container outlives its program by at most this long, while the node reads the last data.
+FLUSH_TIMEOUT_S: Final = 5.0
+EXIT_FAILED: Final = 1
+EXIT_KILLED: Final = 137
+
+
+class Replica:
+    """A program in one pod, from the pod's start to the end of the ``serve`` block."""
+
+    def __init__(
+        self,
+        program: Program,
+        listening: tuple[int | None, ssl.SSLContext | None],
+        machines: Machines,
+        api: RestClient,
+        pod: Object,
+        *,
+        startup_timeout_s: float | None = None,
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._startup_timeout_s = startup_timeout_s
+        self._program = program
+        self._port, self._tls = listening
+        key = self._namespace, self._pod = pod["metadata"]["namespace"], pod["metadata"]["name"]
+        machine, uid = machines.machine(pod["spec"]["nodeName"]), pod["metadata"]["uid"]
+        self.place = (*key, machine["name"])
+        self._network = machines.network(api, *self.place)
+        self._outside = outside_pods()
+        self._follower = ContainerFollower(
+            machine["control"], machines.transport, *key, self._on_state, uid, self._on_sigterm
+        )
+        # What existed before the ``serve`` block.
+        self.older = OlderObjects()
+        # Whether each lock file is private to a pod of that block; see ``pid_files``.
+        self.lock_privacy: dict[str, bool] = {}
+        self._is_first_container = True
+        self._errors = self._new_error_log()
+        # Why the program cannot be served.
+        self._unservable: Exception | None = None
+        self._runs: deque[Process] = deque()
+        self._following: asyncio.Task[None] | None = None
+        self._serving: asyncio.Task[None] | None = None
+        self._flushing: asyncio.Task[None] | None = None
+        # Awaited by the test, unless a workload has created the pod later.
+        self._first_start: asyncio.Future[None] | None = None
+        self._is_closing = False
+        # The program has ended, and the node has not reported the container's exit yet.
+        self._is_exiting = False
+        # How often the program has exited with an error, and the loop's time at its last start.
+        self.failures = 0
+        self._launched_at = 0.0
+        # How long its last failed run lasted, if that run was a restart.
+        self.failed_restart_s = 0.0
+        # Set by ``chaos()``, whose pass must not hide these failures.
+        self.warns_of_failures = False
+        self._workload: str = pod["metadata"].get("generateName") or self._pod
+
+    def has_run_since(self, at: float) -> bool:
+        """Return whether the program has run without an exit since a time of the event loop."""
+        return self._living() is not None and self._launched_at <= at
+
+    @property
+    def has_port(self) -> bool:
+        """Whether the program is a server, rather than a worker."""
+        return self._port is not None
+
+    async def start(self) -> None:
+        """Return when the program has started; raise the error of its startup."""
+        self._first_start = self._loop.create_future()
+        self.follow()
+        await self._first_start
+
+    def follow(self) -> None:
+        """Run the program whenever the pod's container runs."""
+        self._following = asyncio.create_task(
+            self._follow(), name="served.follow", context=self._outside.copy()
+        )
+
+    async def until_removed(self) -> None:
+        """Wait until the program of a deleted pod has stopped; its node may learn of it late."""
+        if (run := self._living()) is not None:
+            await asyncio.wait({run.killed})
+
+    async def close(self) -> None:
+        """Shut the program down, and cancel the tasks that remain."""
+        self._is_closing = True
+        self._errors.settle()  # shutdown hooks cancel tasks, which discards their exceptions
+        try:
+            if self._serving is not None:
+                self._serving.cancel()
+                await asyncio.wait({self._serving})
+            if self._runs:
+                stop_waiting_for_peers(self._runs[-1].instance)
+                await self._runs[-1].shut_down()
+        finally:
+            self._kill()
+            if self._following is not None:
+                self._following.cancel()
+            if self._flushing is not None:
+                self._flushing.cancel()
+            while self._runs:
+                await self._runs[-1].dispose()
+                self._runs.pop()
+            if self._following is not None:
+                await asyncio.wait({self._following})
+            await self.until_flushed()
+            wait_for_background_threads()
+            if self.warns_of_failures and self.failures:
+                times = counted(self.failures, "time")
+                text = f"chaos: the program of pod/{self._pod} exited with an error {times}."
+                self._errors.add_warning(text, f"exits of {self._namespace}/{self._workload}")
+            self._errors.report()
+
+    @contextlib.contextmanager
+    def crashing(self, *, with_node: bool) -> Generator[None]:
+        """Prepare the program for a crash, which the block injects.
+
+        The kubelet resets a pod's connections before it reports the exit.  The program therefore
+        dies first: it must not see these errors, and only it knows whether input is unread.
+        """
+        run = self._living()
+        if run is None or asyncio.get_running_loop() is not self._loop:
+            yield
+            return
+        run.instance.resets_connections = with_node
+        if not with_node:
+            self._on_exit(run)
+        try:
+            yield
+        finally:
+            run.instance.resets_connections = False
+            self._report_exit(run, EXIT_KILLED)  # in case the injection was interrupted
+
+    async def until_flushed(self) -> None:
+        """Wait until the node has closed the connections of a program that has just died.
+
+        In real time, their last data is still on its way to the node, and the container's exit
+        would reset them.
+        """
+        if self._flushing is not None and not self._flushing.done():
+            await asyncio.wait({self._flushing})
+
+    def check_servable(self) -> None:
+        """Raise the error that has made the program unservable since its start, if any."""
+        if self._unservable is not None:
+            raise self._unservable
+
+    def _new_error_log(self) -> ErrorLog:
+        return ErrorLog(f"{self._namespace}/{self._pod}", self._check_exception)
+
+    def _check_exception(self, error: BaseException) -> None:
+        """Give up the program if an exception shows that it cannot be served."""
+        explained = explain_unhooked_accept(error, f"{self._namespace}/{self._pod}")
+        if explained is not None:
+            self._give_up(explained)
+
+    def _give_up(self, error: Exception) -> None:
+        """Report the first error that makes the program unservable; any thread may call this."""
+        if self._unservable is not None:
+            return
+        self._unservable = error
+        with contextlib.suppress(RuntimeError):  # a thread may outlive the loop
+            self._loop.call_soon_threadsafe(self._on_given_up, error, context=self._outside.copy())
+
+    def _on_given_up(self, error: Exception) -> None:
+        """Fail the start.  Later, only warn: the test may not need the part that has failed."""
+        if not (self._fail_start(error) or self._has_failed_start()):
+            warn(str(error))
+
+    def _living(self) -> Process | None:
+        return self._runs[-1] if self._runs and not self._runs[-1].killed.done() else None
+
+    def _exit(self, run: Process, code: int) -> None:
+        """End the container because its program has exited."""
+        if run is self._living() and not self._retry_with_private_lock(run):
+            if code and not self._follower.signals:
+                self.failures += 1
+                if not self._is_first_container:
+                    self.failed_restart_s = self._loop.time() - self._launched_at
+            self._on_exit(run, has_crashed=False)
+            text = f"the program of pod/{self._pod} exited with code {code} while it started"
+            self._fail_start(PodwireError(text))
+            # After the lines that wait for the log.
+            delay_s = EXIT_NOTICED_S if self._follower.signals else 0
+            self._loop.call_later(
+                delay_s, self._report_exit, run, code, context=self._outside.copy()
+            )
+
+    def _on_sigterm(self) -> None:
+        if (run := self._living()) is not None:
+            signals.deliver(run.instance, signal.SIGTERM)
+
+    def _on_exit(self, run: Process, *, has_crashed: bool = True) -> None:
+        if run is self._living():
+            self._is_exiting = True
+            is_frozen = run.instance.state is State.FROZEN  # then the node reads nothing
+            self._kill(has_crashed=has_crashed)
+            if not is_frozen and (flush := getattr(self._network, "flush_closed", None)):
+                self._flushing = self._loop.create_task(
+                    self._flush(flush), name="served.flush", context=self._outside.copy()
+                )
+
+    async def _flush(self, flush: Callable[[], Awaitable[None]]) -> None:
+        with contextlib.suppress(OSError, PodwireError):  # the node may be down or stuck
+            async with asyncio.timeout(FLUSH_TIMEOUT_S):
+                await flush()
+
+    async def _check_container(self, run: Process) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(EXIT_REPORT_S):
+                try:
+                    await self._network.getaddrinfo(self._pod)  # needs a running container
+                except (OSError, PodwireError):
+                    await asyncio.wait({run.killed})
+
+    def _report_ready(self) -> None:
+        self._follower.report_ready()
+
+    def _report_exit(self, run: Process, code: int) -> None:
+        if self._flushing is not None and not self._flushing.done():
+            self._flushing.add_done_callback(lambda _: self._report_exit(run, code))
+        elif self._is_exiting and self._runs and run is self._runs[-1]:
+            self._follower.report_exit(code)
+
+    async def _follow(self) -> None:
+        try:
+            await self._follower.run()
+            self._fail_start(PodwireError(f"pod/{self._pod} was deleted while its program started"))
+        except Exception as error:
+            if not self._fail_start(error):
+                raise
+        finally:
+            self._kill()
+
+    def _is_awaited(self) -> bool:
+        return self._first_start is not None and not self._first_start.done()
+
+    def _has_failed_start(self) -> bool:
+        first = self._first_start
+        return (
+            first is not None and first.done() and not first.cancelled() and bool(first.exception())
+        )
+
+    def _end_start(self) -> None:
+        """Let the test continue if it still waits for the first start."""
+        if self._first_start is not None and not self._first_start.done():
+            self._first_start.set_result(None)
+
+    def _fail_start(self, error: BaseException) -> bool:
+        """Raise ``error`` in the test if it still waits for the first start."""
+        if self._first_start is None or self._first_start.done():
+            return False
+        self._first_start.set_exception(self._unservable or error)
+        return True
+
+    async def _on_state(self, state: str) -> None:
+        run = self._living()
+        if state == "exited" or (state == "frozen" and self._is_closing):
+            self._is_exiting = False
+            self._kill()
+        elif state == "frozen":
+            if run is not None:
+                run.instance.freeze()
+        elif run is not None:
+            run.instance.resume()
+        elif not self._is_closing and not self._is_exiting:
+            self._is_first_container = not self._runs
+            self._launch()
+
+    def _launch(self) -> None:
+        self._launched_at = self._loop.time()
+        instance = Instance(self._namespace, self._pod, self._network, log=self._log)
+        run = self._outside.copy().run(
+            Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
+        )
+        instance.give_up = self._give_up
+        instance.errors, instance.remains.older = self._errors, self.older
+        instance.variables, instance.account = self._follower.variables, self._follower.account
+        instance.resolver_files = self._follower.resolver_files
+        warn_of_foreign_resolvers(instance)
+        if not isinstance(self._loop, SimLoop):
+            instance.check_container = functools.partial(self._check_container, run)
+        pid_files.begin_start(instance, self.lock_privacy, is_first=self._is_first_container)
+        self._runs.append(run)
+        self._serving = self._loop.create_task(
+            self._serve(run), name="served.serve", context=self._outside.copy()
+        )
+
+    def _retry_with_private_lock(self, run: Process) -> bool:
+        """Repeat a start that failed at a pid file, in the same container; else return False."""
+        is_running = run.instance.state is State.RUNNING and not self._is_closing
+        if not (is_running and pid_files.end_start(run.instance, has_failed=True)):
+            return False
+        self._kill(has_crashed=False)
+        if self._is_first_container:  # a real pod would not have had that attempt's errors
+            self._errors = self._new_error_log()
+        self._launch()
+        return True
+
+    def _kill(self, *, has_crashed: bool = True) -> None:
+        if run := self._living():
+            self._errors.settle()
+            run.instance.has_crashed = has_crashed and not self._is_closing
+            run.kill()
+        if self._serving is not None:
+            self._serving.cancel()
+
+    def _log(self, text: str) -> None:
+        with contextlib.suppress(RuntimeError):  # a thread may outlive the loop
+            self._loop.call_soon_threadsafe(
+                self._follower.write_log, text, context=self._outside.copy()
+            )
+
+    async def _serve(self, run: Process) -> None:
+        """Start an instance and listen for it, until cancelled."""
+        await self._unwind_killed()
+        with contextlib.ExitStack() as stack:
+            try:
+                await self._retrying(functools.partial(self._enter, run, stack))
+                await run.start()
+                if run is not self._runs[-1]:  # its start is being repeated
+                    return
+                pid_files.end_start(run.instance, has_failed=False)
+                if run.protocol is not None:
+                    server = await self._listen(run, run.protocol)
+                    run.stop_listening = stack.callback(server.close)
+                    if run.instance.is_terminating:
+                        server.close()
+                elif self._tls is not None:
+                    raise UsageError("tls= does not apply to a main function: set up TLS in it")
+            except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt, SystemExit):
+                raise
+            except BaseException as error:  # pytest's outcomes are not of the class Exception
+                explain_failed_start(error, self._pod)
+                self._check_exception(error)
+                if not (self._retry_with_private_lock(run) or self._fail_start(error)):
+                    run.instance.fail(error)
+                    self._exit(run, EXIT_FAILED)
+                return
+            if not run.killed.done():
+                self._report_ready()
+            self._end_start()
+            await self._loop.create_future()
+
+    async def _enter(self, run: Process, stack: contextlib.ExitStack) -> None:
+        run.instance.addresses = (*await self._network.getaddrinfo(self._pod),)  # from /etc/hosts
+        # In virtual time, this is earlier than the node's report.
+        if watch := getattr(self._network, "watch_exit", None):
+            on_exit = functools.partial(self._outside.copy().run, self._on_exit, run)
+            stack.callback(await watch(on_exit))
+
+    async def _retrying(self, call: Callable[[], Awaitable[T]]) -> T:
+        """Call a function of the container's network, whose node may still boot."""
+        while True:
+            try:
+                return await call()
+            except (ConnectionError, PodwireError):
+                if self._is_awaited():
+                    raise
+                await asyncio.sleep(RETRY_S)
+
+    async def _unwind_killed(self) -> None:
+        """Release the locks of earlier instances, without running their shutdown hooks."""
+        if len(self._runs) > MAX_KILLED:
+            await self._runs[0].dispose()
+            self._runs.popleft()
+        crashed = [run for run in list(self._runs)[:-1] if run.instance.has_crashed]
+        for run in crashed[:-MAX_CRASHED]:
+            await run.dispose()
+            self._runs.remove(run)
+        for run in list(self._runs)[:-1]:
+            await run.make_way()
+
+    async def _listen(
+        self, run: Process, factory: Callable[[], asyncio.Protocol]
+    ) -> asyncio.AbstractServer:
+        if self._tls is not None:
+            factory = functools.partial(TlsAccepting, factory, self._tls, self._loop)
+
+        def start(transport: PodTransport) -> None:
+            if run.instance.state is not State.DEAD:
+                transport.start(factory())
+
+        def accept() -> Any:
+            return PodTransport(run.instance, run.context.copy(), start)
+
+        host = None if any(":" in each for each in run.instance.addresses) else "0.0.0.0"
+        listen = functools.partial(self._network.create_server, accept, host, self._port or 0)
+        server: asyncio.AbstractServer = await self._retrying(listen)
+        run.instance.sockets[Port(socket.SOCK_STREAM, host or "::", self._port or 0)] = lambda: None
+        return server

@@ -1,0 +1,9 @@
+"""Resets a shared cluster between the tests that use it.
+
+``snapshot`` takes an ``inventory`` of etcd before and after a test, and undoes the ``changes``.
+With a real control plane, ``real_inventory`` reads the objects.  ``nodes`` restores the node list.
+"""
+
+from podwire.testing.shared_cleanup.snapshot import Snapshot
+
+__all__ = ["Snapshot"]

@@ -1,0 +1,68 @@
+"""``podwire.SyncNode``: the routing state of one machine, for synchronous code."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from podwire.testing.blocks import NodeHandle
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from contextlib import AbstractAsyncContextManager, AbstractContextManager
+
+    from podwire.emulator.host.control.routing_state import NodeEvent, Route, Session, Subnet
+    from podwire.testing.node import Node
+
+T = TypeVar("T")
+
+
+class _LoopThread(Protocol):
+    """The methods with which ``SyncCluster`` runs asynchronous code."""
+
+    def _do(self, work: Coroutine[Any, Any, T]) -> T: ...
+
+    def _within(
+        self, make: Callable[[], AbstractAsyncContextManager[T]]
+    ) -> AbstractContextManager[T]: ...
+
+
+class SyncNode(NodeHandle):
+    """The synchronous form of ``Node``, as ``SyncCluster.node`` returns it."""
+
+    def __init__(self, node: Node, thread: _LoopThread) -> None:
+        self._node, self._thread = node, thread
+
+    def __eq__(self, other: object) -> bool:
+        return self._node == other._node if isinstance(other, SyncNode) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._node)
+
+    def __repr__(self) -> str:
+        return f"SyncNode({self.name!r})"
+
+    @property
+    def name(self) -> str:
+        """The host name."""
+        return self._node.name
+
+    @property
+    def address(self) -> str:
+        """The address in the emulated network."""
+        return self._node.address
+
+    def subnets(self) -> tuple[Subnet, ...]:
+        """Return the subnets from which this node's pods get addresses."""
+        return self._thread._do(self._node.subnets())
+
+    def routes(self, to: str | None = None) -> tuple[Route, ...]:
+        """Return all routes, or those for the prefix or address ``to``."""
+        return self._thread._do(self._node.routes(to))
+
+    def sessions(self, peer: str | None = None) -> tuple[Session, ...]:
+        """Return all sessions, or those with ``peer``."""
+        return self._thread._do(self._node.sessions(peer))
+
+    def events(self) -> AbstractContextManager[list[NodeEvent]]:
+        """Record the changes of subnets, routes and sessions during a ``with`` block."""
+        return self._thread._within(self._node.events)
