@@ -1,6 +1,6 @@
 """Podwire's tests.  CONTRIBUTING.md describes how to run and write them.
 
-- ``unit`` mirrors the source packages, ``property`` generates inputs, and ``sim`` runs in virtual
+- ``unit`` mirrors the installed package, ``property`` generates inputs, and ``sim`` runs in virtual
   time.
 - ``e2e`` uses real processes, ``interop`` real peers, ``compose`` a real Docker engine,
   ``upstream`` the real control plane, and ``chart`` the Helm chart on a real Kubernetes.

@@ -138,7 +138,7 @@ def _similarity(
 
 
 def _module_of(path: Path) -> str:
-    if path.parts[0] in related.SOURCE:
+    if any(map(path.is_relative_to, related.SOURCE)):
         path = "podwire" / related.below_podwire(path)
     return related.dotted(path).removesuffix(".py").removesuffix(".__init__")
 
