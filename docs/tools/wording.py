@@ -71,11 +71,10 @@ MEASUREMENTS: Final = ("docs/benchmarks.md", "docs/evaluation.md")
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
 TESTS: Final = ("tests/", "tools/")
-# Programs that were written for earlier releases must not change.
-FROZEN_TESTS: Final = "tests/released/interface-"
+# The copies of a release's examples must not change.
+FROZEN_TESTS: Final = "tests/released/manual-"
 # It needs the non-standard words as its input.
 OWN_TEST: Final = "tests/unit/docs/test_wording.py"
-OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
 WEB_PAGES: Final = (DASHBOARD, "podwire/map/app/", "podwire/apps/learn/site/app/")
 # Modules whose public docstrings users read in the reference or with help().
@@ -271,7 +270,7 @@ def user_facing_files(root: Path) -> Iterator[str]:
                 path = (relative / name).as_posix()
                 if (
                     name.endswith(_CHECKED_WHOLE)
-                    or (name.endswith(".py") and top != "docs" and path != OLD_MODULE_NAMES)
+                    or (name.endswith(".py") and top != "docs")
                     or (name.endswith((".js", ".html")) and path.startswith(WEB_PAGES))
                 ):
                     yield path

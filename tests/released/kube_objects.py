@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import json
-from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
-
-from tests.support.apiserver import api_reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -19,45 +16,11 @@ _COMPUTED = ("nodes.metrics.k8s.io", "pods.metrics.k8s.io")
 _EVENTS = ("events", "events.events.k8s.io")
 # These change with every write.
 _NOT_KEPT = ("managedFields", "resourceVersion", "generation")
-# The name is part of the key; the hash depends on the stored form, not on the interface.
-_TOLD_ELSEWHERE = ("name", "singularName", "storageVersionHash")
 
 
 def resources(kubectl: Kubectl) -> list[str]:
     """The full name of everything that can be listed."""
     return sorted(kubectl("api-resources", "--verbs=list", "-o", "name").split())
-
-
-def api(kubeconfig: str) -> dict[str, dict[str, Any]]:
-    """Every resource of every API version, with lists joined to one string."""
-
-    def get(path: str) -> Any:
-        status, body = api_reader.read(kubeconfig, path)
-        assert status == HTTPStatus.OK, (path, body)
-        return body
-
-    groups = get("/apis")["groups"]
-    versions = [f"/apis/{each['groupVersion']}" for group in groups for each in group["versions"]]
-    found = {}
-    for path in ("/api/v1", *versions):
-        for resource in get(path)["resources"]:
-            found[f"{path}/{resource['name']}"] = {
-                key: " ".join(sorted(part)) if isinstance(part, list) else part
-                for key, part in resource.items()
-                if key not in _TOLD_ELSEWHERE
-            }
-    return dict(sorted(found.items()))
-
-
-def no_longer_offered(
-    now: dict[str, dict[str, Any]], before: dict[str, dict[str, Any]]
-) -> Iterator[str]:
-    """Resources, verbs and short names that an API server no longer has."""
-    for path, old in before.items():
-        new = now.get(path, {})
-        for field, value in old.items():
-            if not set(str(value).split()) <= set(str(new.get(field)).split()):
-                yield f"{path}: {field} was {value!r} and is {new.get(field)!r}"
 
 
 def objects(kubectl: Kubectl, *, is_real: bool = False) -> dict[str, dict[str, Any]]:

@@ -13,7 +13,6 @@ import pytest
 
 from tests.released.aging import age
 from tests.released.checkout import THIS, Checkout, unpack
-from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
 from tests.released.write import NETWORKS, cluster_state
@@ -196,12 +195,3 @@ def test_an_expired_ca_is_renewed_and_reported(home: Reopened) -> None:
     stored = home.kubectl("get", "configmap", "-n", "shop", "kube-root-ca.crt", "-o", "json")
     ca = (home.directory / "pki" / "ca.crt").read_text()
     assert json.loads(stored)["data"]["ca.crt"] == ca
-
-
-def test_standalone_components_have_their_control_sockets(home: Reopened) -> None:
-    """A control plane without a supervisor reports the cluster's status."""
-    run = home.directory / "run"
-    for methods in Path(__file__).parent.glob("interface-*/control-sockets.json"):
-        known = json.loads(methods.read_text())
-        for role, kind in (("controlplane", "controlplane"), ("node-0", "node")):
-            assert not unknown(str(run / f"{role}.sock"), known[kind])

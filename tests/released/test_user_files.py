@@ -1,8 +1,9 @@
-"""Lessons and replay files that were written for released versions still have their effect."""
+"""Files that users wrote for released versions, or saved with them, still have their effect."""
 
 from __future__ import annotations
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,12 +11,12 @@ import pytest
 from podwire.apps.learn import lesson, verification
 from podwire.testing.search.replay_file import read_replay
 from tests.released.checkout import THIS, Checkout
-from tests.released.write import fail_scenario
+from tests.released.write import fail_pytest
 
 HERE = Path(__file__).parent
-LESSONS = sorted(HERE.glob("interface-*/lessons/*.yaml"))
-DOCUMENTED_LESSON = HERE / "interface-3/lessons/forwarding.yaml"
-REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
+LESSONS = sorted(HERE.glob("lessons/*.yaml"))
+DOCUMENTED_LESSON = HERE / "lessons/forwarding.yaml"
+REPLAYS = sorted(HERE.glob("scenario-replays/*.yaml"))
 # The faults of each replay file, as a report prints them.
 SCHEDULE = """\
 # chaos() block 1
@@ -58,7 +59,8 @@ def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: 
     assert (replay.seed, [step.block for step in replay.steps]) == (seed, [0, 1])
     (migrated := tmp_path / "migrated.yaml").write_text(replay.text())
     assert read_replay(str(migrated)) == replay
-    out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
+    shutil.copy(file.with_name("scenario.py"), tmp_path)
+    out = fail_pytest(Checkout(THIS, tmp_path), "scenario.py", f"--podwire-replay={file}")
     assert "assert [True, True] != [True, True]" in out
     # The scenario looks for the cuts at the instant at which they end, and releases before 0.4.0
     # healed them late.  For their files, a nearby run fails, with the same faults at another start.

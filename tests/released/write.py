@@ -4,19 +4,17 @@
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-3 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-8
     python -m tests.released.write replays CHECKOUT tests/released/replays-COMMIT [NAME ...]
     python -m tests.released.write sessions CHECKOUT tests/released/sessions-2
-    python -m tests.released.write verdicts CHECKOUT tests/released/verdicts-COMMIT [NAME ...]
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
 HTTP, so that it works whatever the modules of the commit are called.  Keys, certificates and tokens
 in the data are those of clusters that lived for this only.
 
-NAME selects among the clusters, the search examples or the inputs in ``verdicts``.  ``machines``
-needs root, and so does the cluster ``real``, which has the real control plane.  For ``interface``,
-first write ``replay/scenario.py`` and ``reach/`` in the folder, as in ``interface-7``.
+NAME selects among the clusters or the search examples.  ``machines`` needs root, and so does the
+cluster ``real``, which has the real control plane.  ``sessions`` needs the browser's version of
+Python.
 """
 
 from __future__ import annotations
@@ -38,14 +36,10 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.browser_mode import AS_IN_BROWSER
 from tests.released.checkout import CACHE, Checkout, pack
-from tests.released.command_line import command_line
-from tests.released.documented_names import documented_names
 from tests.released.etcd_requests import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
 from tests.released.etcd_state import EtcdReader
-from tests.released.json_fields import json_fields
-from tests.released.kube_objects import api, objects
+from tests.released.kube_objects import objects
 from tests.released.machines import install, join, start_web, until_web_responds
-from tests.released.verdicts import recording
 from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
@@ -62,7 +56,6 @@ NETWORKS = ("flannel", "calico", "gossip", "weave")
 INSTALLED = ("calico-bird", "calico-vxlan")
 CLUSTERS = (*NETWORKS, *INSTALLED, "flannel-dual", "gossip-dual", "calico-racks", "gateway", "real")
 EXAMPLES = ("checkout", "election", "leases", "payments", "storefront")
-RACKS = ("--network", "calico", "--racks", "2", "--nodes", "2", "--ip-family", "dual")
 IMAGES = ("shop:1", "registry.example/acme/tool:2")
 SHORTEST_LEASE_S = 600
 
@@ -78,7 +71,7 @@ def main() -> None:
     if not {*args.names} <= {*names}:
         parser.error(f"{args.what!r} takes {', '.join(names) or 'no names'}")
     selected = [functools.partial(write_named, name) for name in args.names or names]
-    args.folder.mkdir(parents=True, exist_ok=args.what in ("interface", *NAMED_WRITERS))
+    args.folder.mkdir(parents=True, exist_ok=args.what in NAMED_WRITERS)
     for write in selected or [WRITERS[args.what]]:
         with tempfile.TemporaryDirectory(prefix="pw-") as room:
             checkout = Checkout(args.checkout.resolve(), Path(room))
@@ -287,59 +280,11 @@ def write_images(checkout: Checkout, folder: Path) -> None:
     pack(checkout.home, folder / "home.tar.xz")
 
 
-def write_interface(checkout: Checkout, folder: Path) -> None:
-    """Write what the program itself can list; the rest of the folder is written by hand."""
-    write_json(folder / "command-line.json", command_line(checkout))
-    names = "\n".join(dict.fromkeys(documented_names(checkout.path)))
-    (folder / "python-names.txt").write_text(f"# See interface-1 for the syntax.\n{names}\n")
-    exported = checkout.run(sys.executable, "-P", str(INPUTS.with_name("exported_names.py")))
-    (folder / "exported-names.txt").write_text(exported)
-    write_json(folder / "reach/outputs.json", reach_outputs(checkout, folder / "reach"), levels=3)
-    with cluster(checkout, *RACKS) as kubeconfig:
-        write_json(folder / "json-fields.json", json_outputs(checkout))
-        write_json(folder / "api.json", api(kubeconfig), levels=1)
-    fail_scenario(checkout, folder / "replay")
-    (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
-    shutil.copy(replay, folder / "replay/replay.yaml")
-
-
-def json_outputs(checkout: Checkout) -> dict[str, list[str]]:
-    """Return the fields that subcommands print for a cluster with the options ``RACKS``."""
-
-    def fields(command: str) -> list[str]:
-        done = checkout.attempt(*command.split(), "-o", "json")
-        assert done.code in (0, 1), done.err
-        return json_fields(json.loads(done.out))
-
-    found = {command: fields(command) for command in ("status", "trace node-0 node-1")}
-    checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=0")
-    found["diagnose"] = fields("diagnose")
-    checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=1")
-    return found
-
-
-def reach_outputs(checkout: Checkout, folder: Path) -> dict[str, dict[str, Any]]:
-    """Run ``reach`` with each line of a folder's ``arguments.txt``; returns codes and fields."""
-    found = {}
-    for line in (folder / "arguments.txt").read_text().splitlines():
-        with contextlib.chdir(folder):
-            done = checkout.attempt("reach", *line.split(), "-o", "json")
-        fields = json_fields(json.loads(done.out)) if done.out else []
-        found[line] = {"exit code": done.code, "fields": fields}
-    return found
-
-
-def fail_scenario(checkout: Checkout, folder: Path, *options: str) -> str:
-    """Run a copy of a folder's ``scenario.py`` with pytest; it must fail.  Returns the output."""
-    shutil.copy(folder / "scenario.py", checkout.room)
-    return _fail_pytest(checkout, "scenario.py", *options)
-
-
 def write_replay(example: str, checkout: Checkout, folder: Path) -> None:
     """Write the replay file of the search for an example's planted bug."""
     for file in checkout.path.glob(f"examples/testing/search/*{example}.py"):
         shutil.copy(file, checkout.room)
-    _fail_pytest(checkout, "--runxfail", "-k", "planted")
+    fail_pytest(checkout, "--runxfail", "-k", "planted")
     (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
     shutil.copy(replay, folder / f"{example}.yaml")
 
@@ -350,13 +295,8 @@ def write_sessions(checkout: Checkout, folder: Path) -> None:
     checkout.run(sys.executable, "-P", "-X", AS_IN_BROWSER, str(recorder), str(folder))
 
 
-def write_verdicts(name: str, checkout: Checkout, folder: Path) -> None:
-    """Write the exit codes and the kinds of findings for one of the inputs in ``verdicts``."""
-    recorded = {"input": recording.digest(name), "verdicts": recording.verdicts(checkout, name)}
-    write_json(folder / f"{name}.json", recorded)
-
-
-def _fail_pytest(checkout: Checkout, *options: str) -> str:
+def fail_pytest(checkout: Checkout, *options: str) -> str:
+    """Run pytest in the checkout's ``room``, where a test must fail; return the output."""
     command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin"]
     env = {**checkout.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
@@ -366,27 +306,15 @@ def _fail_pytest(checkout: Checkout, *options: str) -> str:
     return done.stdout
 
 
-@contextlib.contextmanager
-def cluster(checkout: Checkout, *flags: str) -> Iterator[str]:
-    """Run a whole cluster of the checkout; yields the path of its kubeconfig."""
-    checkout.podwire("up", *flags, "--detach")
-    try:
-        yield checkout.podwire("kubeconfig").strip()
-    finally:
-        checkout.podwire("down")
-
-
 WRITERS = {
     "etcd": write_etcd,
     "machines": write_machines,
     "images": write_images,
-    "interface": write_interface,
     "sessions": write_sessions,
 }
 NAMED_WRITERS = {
     "cluster": (write_cluster, CLUSTERS),
     "replays": (write_replay, EXAMPLES),
-    "verdicts": (write_verdicts, tuple(recording.INPUTS)),
 }
 
 

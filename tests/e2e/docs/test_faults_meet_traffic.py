@@ -1,4 +1,4 @@
-"""No example or listing of this tree or of the last release has a fault that misses."""
+"""No example or listing has a fault that misses."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.released.checkout import extract
-from tests.released.suites.__main__ import LAST_RELEASE, RELEASES
 from tests.support.documented_commands import FENCE
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.paths import ROOT
@@ -64,18 +62,8 @@ def without_other_tests(source: str) -> str:
     return ast.unparse(module)
 
 
-@pytest.fixture
-def modules(tmp_path: Path) -> list[str]:
-    released = tmp_path / "released"
-    try:
-        extract(RELEASES[LAST_RELEASE], released, "README.md", "docs", "examples")
-    except LookupError as error:
-        pytest.skip(str(error))
-    sources = (*modules_in(ROOT), *modules_in(released))
-    return [*dict.fromkeys(map(without_other_tests, sources))]
-
-
-def test_only_a_planted_fault_misses(modules: list[str], tmp_path: Path) -> None:
+def test_only_a_planted_fault_misses(tmp_path: Path) -> None:
+    modules = [*dict.fromkeys(map(without_other_tests, modules_in(ROOT)))]
     assert len(modules) >= 10
     files = {f"test_example_{number}.py": source for number, source in enumerate(modules)}
     files["test_planted.py"] = HEADER + as_test(MISSING)

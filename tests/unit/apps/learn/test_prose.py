@@ -16,7 +16,7 @@ from podwire.apps.learn.prose.elements import elements, summary
 from podwire.apps.learn.prose.punctuation import MAX_NESTING
 from podwire.apps.learn.prose.terminal import for_terminal
 
-RELEASED = sorted(Path(__file__).parents[3].glob("released/interface-*/lessons/*.yaml"))
+RELEASED = sorted(Path(__file__).parents[3].glob("released/lessons/*.yaml"))
 HEREDOC = "kubectl apply -f - <<'EOF'\nkind: Pod\n\n---\n  # it's YAML\nEOF"
 CONTINUED = "kubectl get pods \\\n  -o wide"
 NEW_TAB = "target=_blank rel=noopener noreferrer"

@@ -1,2 +1,0 @@
-- {from: deployment/web, to: "api:80", expect: open}
-- {from: 203.0.113.7, to: "deployment/api:8080", expect: blocked}
