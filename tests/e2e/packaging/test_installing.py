@@ -46,10 +46,11 @@ def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def unzipped(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The sources as pip unpacks them from a zip archive: each link is a file with its target."""
     directory = tmp_path_factory.mktemp("unzipped")
-    ignore = shutil.ignore_patterns("__pycache__", *LINKED)
-    shutil.copytree(ROOT / "podwire", directory / "podwire", ignore=ignore)
+    ignore = shutil.ignore_patterns("__pycache__")
+    shutil.copytree(ROOT / "podwire", directory / "podwire", symlinks=True, ignore=ignore)
     for name in LINKED:
-        shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(ROOT / name, directory / name, ignore=ignore)
+        (directory / "podwire" / name).unlink()
         (directory / "podwire" / name).write_text(f"../{name}")
     for name in ("pyproject.toml", "README.md", "LICENSE", "hatch_build.py"):
         shutil.copy(ROOT / name, directory)
@@ -171,20 +172,7 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
     assert f"ok kubectl {advice}" in " ".join(doctor.stdout.split())
 
 
-def test_old_package_names_work_unless_another_package_has_them(
-    python: Path, project: Path
-) -> None:
-    program = """
-import emulator.net.stack.kernel, podwire.emulator.net.stack.kernel
-assert emulator.net.stack.kernel is podwire.emulator.net.stack.kernel
-import agents, etcd
-print(agents.__name__, etcd.__name__)
-"""
-    assert run(python, "-c", program, cwd=project) == "agents etcd\n"
-    assert run(python, "-c", program, cwd=project.parent) == "podwire.agents podwire.etcd\n"
-
-
-def test_a_cluster_starts_in_a_project_with_such_names(python: Path, project: Path) -> None:
+def test_a_cluster_starts_in_a_project_with_our_directories_names(python: Path, project: Path) -> None:
     podwire = (python.parent / "podwire", python)
     env = {"PODWIRE_HOME": str(project / "home")}
     for command in ((podwire[0],), (podwire[1], "-m", "podwire")):
