@@ -200,9 +200,8 @@ class _Exchange:
             content = self._request.content
             with contextlib.suppress(OSError):
                 data = await content.read(READ_BYTES)
-                # Programs written for releases before 0.3.0 expect an empty last message.
-                self._has_read_body = not data
-                return {"type": "http.request", "body": data, "more_body": bool(data)}
+                self._has_read_body = content.at_eof()
+                return {"type": "http.request", "body": data, "more_body": not self._has_read_body}
         await self._ended.wait()
         return {"type": "http.disconnect"}
 

@@ -90,8 +90,10 @@ async def test_any_kind_of_program_can_be_a_pod(running: Cluster) -> None:
             await send({"type": "websocket.close"})
             return
         assert scope["type"] == "http", "this one knows no lifespan"
-        body = b""
-        while (message := await receive()).get("more_body") or message["body"]:
+        message = await receive()
+        body = message["body"]
+        while message["more_body"]:
+            message = await receive()
             body += message["body"]
         headers = [(b"x-path", scope["path"].encode())]
         await send({"type": "http.response.start", "status": 201, "headers": headers})

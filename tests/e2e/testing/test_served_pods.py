@@ -256,7 +256,7 @@ def test_asgi_finishes_uploads_and_closes_websockets_after_sigterm() -> None:
         while message["more_body"]:
             data, message = data + message["body"], await receive()
         await send({"type": "http.response.start", "status": 200})
-        await send({"type": "http.response.body", "body": data})
+        await send({"type": "http.response.body", "body": data + message["body"]})
 
     async def check(cluster: Cluster) -> None:
         async def upload() -> AsyncGenerator[bytes]:

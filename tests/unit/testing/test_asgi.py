@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from aiohttp import web
+from aiohttp.test_utils import TestClient, TestServer
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.testing.serving.asgi import asgi_application
@@ -34,3 +35,17 @@ async def test_an_application_that_cannot_start_is_stopped() -> None:
     with pytest.raises(PodwireError, match="startup failed: no database"):
         await runner.setup()
     assert ended.is_set()
+
+
+async def test_the_message_with_the_end_of_a_body_is_the_last() -> None:
+    messages = []
+
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] == "http":
+            messages.append(await receive())
+            await send({"type": "http.response.start", "status": 204})
+            await send({"type": "http.response.body"})
+
+    async with TestClient(TestServer(asgi_application(app))) as client:
+        assert (await client.post("/", data=b"x")).status == 204
+    assert messages == [{"type": "http.request", "body": b"x", "more_body": False}]
