@@ -366,7 +366,7 @@ def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any
 
 
 def from_json(values: Any) -> tuple[Fault, ...]:
-    """Parse a list of ``to_json`` values, also as releases before 0.3.0 stored them.
+    """Parse a list of ``to_json`` values, also in the form that releases before 0.3.0 stored.
 
     Raises UsageError.
     """

@@ -46,8 +46,8 @@ if TYPE_CHECKING:
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.net.faults import Fault, Target
     from podwire.testing import schedule as schedules
+    from podwire.testing.captured_packet import CapturedPacket
     from podwire.testing.injected_fault import InjectedFault
-    from podwire.testing.observed import CapturedPacket
     from podwire.testing.schedule import Timetable
     from podwire.testing.serving.replica import Replica
 else:

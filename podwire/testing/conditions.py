@@ -21,7 +21,10 @@ DETAILS: Final = ("reason", "message")
 
 
 class UnreachableError(PodwireError, TimeoutError):
-    """An object can no longer meet a condition; releases before 0.3.0 raised a timeout for that."""
+    """An object can no longer meet a condition.
+
+    The wait could only end in a timeout, so ``Cluster.wait`` documents this error as an early one.
+    """
 
 
 def parse_condition(text: str) -> Condition:

@@ -87,7 +87,7 @@ class InjectedFault:
         return self._highest[0] - self._before[0], self._highest[1] - self._before[1]
 
     def _final_count(self) -> FaultCount:
-        """Return the count of a block that has ended, for reports; it never raises."""
+        """Return the count of a block that has ended, for reports."""
         latest = self._ledger.latest
         if not (latest.reports or latest.silent):
             return FaultCount(None, None)

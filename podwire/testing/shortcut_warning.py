@@ -102,7 +102,7 @@ class ShortcutWarning:
 
 
 async def _ask(machines: Machines, node: str) -> Bypassed:
-    # A node that has failed meanwhile, or that a release before 0.3.0 runs, must not fail the test.
+    # A node that has failed meanwhile must not fail the test.
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(ANSWER_TIMEOUT_S), machines.connect(node) as client:
             return await client.bypassed()

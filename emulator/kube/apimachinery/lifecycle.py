@@ -222,7 +222,7 @@ def prepare_update(
     if subresource != "status" or strategy.has_schema:
         wrong = strategy.validate(out)
         if wrong:
-            # An object of an earlier release may have what is rejected today, and must stay usable.
+            # An object that an earlier release stored may be invalid today, and must stay usable.
             before = strategy.validate(old)
             found += [error for error in wrong if error not in before]
         found += _immutable(strategy.immutable, out, old)

@@ -81,7 +81,7 @@ def announcement_of(service: Mapping[str, Any]) -> Announcement:
     annotation = dig(service, "metadata", "annotations", ANNOUNCEMENT) or ""
     announcement = _read_annotation(annotation, condition.get("message", ""))
     if announcement is None:
-        return _from_earlier_release(condition)
+        return _from_stored_condition(condition)
     return announcement
 
 
@@ -107,12 +107,11 @@ def _checksum(message: str) -> int:
     return binascii.crc32(message.encode(errors="replace"))
 
 
-def _from_earlier_release(condition: Mapping[str, Any]) -> Announcement:
-    """Derive the facts from a condition of a release before 0.4.0, which wrote no annotation.
+def _from_stored_condition(condition: Mapping[str, Any]) -> Announcement:
+    """Derive the facts from a condition that a release before 0.4.0 stored without an annotation.
 
-    Such a condition is read until a resumed control plane has annotated the Service, and for as
-    long as the first of many machines runs a release before 0.4.0.  The phrases are those of the
-    releases, and must not follow changes of today's messages.
+    Such a condition is read until the resumed control plane has annotated the Service.  The phrases
+    are those of the stored data, and must not follow changes of today's messages.
     """
     message = condition.get("message", "")
     clauses = message.split("; ")

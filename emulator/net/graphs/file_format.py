@@ -42,7 +42,7 @@ _USAGE: Final = {
 _NAME: Final = re.compile(r"(?![0-9]+$)[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?")
 
 # The first line of the text that a cluster stores instead of its file can keep ``Graph.unused``.
-# It is a comment, so that releases before 0.7.0 can read the text.
+# It is a comment, because it is no part of the graph.
 _UNUSED: Final = "# Not converted from the original file: "
 MAX_UNUSED_LENGTH: Final = 1200
 

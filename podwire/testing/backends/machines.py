@@ -43,7 +43,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.net.events import Event
-    from podwire.testing.observed import CapturedPacket, Completed
+    from podwire.testing.captured_packet import CapturedPacket
+    from podwire.testing.observed import Completed
 else:
     tracer = features.deferred("diagnosis.tracer")
 

@@ -84,11 +84,7 @@ class Simulation:
     Between calls of ``run``, nothing runs and the clocks are real, so the process may fork.
     """
 
-    def __init__(
-        self,
-        seed: int,
-        start_date: datetime.date | str | None = None,
-    ) -> None:
+    def __init__(self, seed: int, start_date: datetime.date | str | None = None) -> None:
         epoch_s = EPOCH_S if start_date is None else unix_time(start_date)
         with contextlib.ExitStack() as patches:
             patches.enter_context(clocks.installed())

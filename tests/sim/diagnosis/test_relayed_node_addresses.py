@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.base.behavior import Behavior
-from podwire.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -159,16 +157,6 @@ def test_with_the_setting_a_deleted_rule_is_the_cause_and_not_the_cut() -> None:
             assert "lacks the ip rule" in (await traced(cluster)).cause
 
     podwire.run(main, time="virtual", seed=1)
-
-
-def test_in_the_run_of_an_older_replay_file_the_missing_link_is_the_cause() -> None:
-    async def main() -> None:
-        async with podwire.Cluster(RING, nodes=4, dns=False, time="virtual") as cluster:
-            cause = (await cluster.trace("node-0", "node-2")).cause
-            assert "packets to a node's own address are not relayed" in cause
-
-    with Simulation(0, behavior=Behavior(complete_detours=False)) as simulation:
-        simulation.run(main())
 
 
 def test_the_speakers_of_a_ring_do_not_declare_each_other_dead() -> None:

@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.base.behavior import Behavior
 from podwire.emulator.net.addr import bracketed
-from podwire.testing.simulation.simulation import Simulation
 from tests.support.builders import SLEEP, pod, service
 
 if TYPE_CHECKING:
@@ -407,13 +405,3 @@ async def test_the_routes_follow_a_crash_and_a_removal() -> None:
             return removed not in await sh(cluster, "node-0", "ip route show table all")
 
         await until(is_forgotten)
-
-
-def test_the_run_of_an_older_replay_file_routes_no_address() -> None:
-    async def main() -> None:
-        async with ring(4) as cluster:
-            assert not await pings(cluster, "node-0", "node-2")
-            assert "794" not in await sh(cluster, "node-0", "ip rule")
-
-    with Simulation(0, behavior=Behavior(complete_detours=False)) as simulation:
-        simulation.run(main())

@@ -99,13 +99,6 @@ def test_a_relay_counts_the_hops_and_drops_a_message_that_loops() -> None:
     assert forwarded(MAX_HOPS) == []
 
 
-def test_the_run_of_an_older_replay_file_relays_no_response() -> None:
-    world = world_of("one cut", GossipSettings(complete_detours=False))
-    ask(world, world.hosts[1])
-    acked = {each.sender for each in events_of(world.hosts[1], QueryResponded)}
-    assert acked == {host.name for host in world.hosts} - {"node-2"}
-
-
 def test_a_ring_rotates_its_key() -> None:
     file = {"network": {"type": "gossip", "encryption": True}, "topology": "ring"}
 

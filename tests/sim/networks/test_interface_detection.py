@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from podwire.emulator.base.behavior import behavior_of_format
-from podwire.testing.simulation.simulation import Simulation
 from tests.support.cluster.diagnosis import set_scene, sh
 from tests.support.cluster.operator_manifests import installation, operator
 
@@ -254,24 +252,3 @@ def test_an_address_that_a_node_lacks_is_reported_and_not_used(run: Run) -> None
         assert "IP=192.0.2.1 (a node that does not have this address keeps its own)" in log
 
     run(CALICO, test)
-
-
-@pytest.mark.parametrize(
-    ("network", "script"),
-    [
-        ("calico", f"{VPN}; {NEW_CALICO_PODS}"),
-        ("flannel", f"{DEFAULT_ROUTE}; {NEW_FLANNEL_PODS}"),
-    ],
-    ids=["calico", "flannel"],
-)
-def test_the_run_of_an_older_replay_file_ignores_added_devices(network: str, script: str) -> None:
-    async def main() -> None:
-        async with podwire.Cluster(
-            nodes=2, network=network, system_pods=True, time="virtual"
-        ) as cluster:
-            await set_scene(cluster)
-            await change(cluster, script)
-            assert await is_connected(cluster)
-
-    with Simulation(1, behavior=behavior_of_format(7)) as simulation:
-        simulation.run(main())

@@ -6,10 +6,7 @@ import asyncio
 import errno
 import socket
 
-import pytest
-
 from podwire import Cluster
-from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
 from podwire.testing.simulation.simulation import Simulation
 
 
@@ -21,17 +18,12 @@ def outcome(host: str) -> int | None:
     return 0
 
 
-@pytest.mark.parametrize(
-    ("behavior", "expected"), [(CURRENT, errno.EINVAL), (behavior_of_format(9), None)]
-)
-def test_another_host_is_invalid_unless_an_older_run_is_replayed(
-    behavior: Behavior, expected: int | None
-) -> None:
+def test_another_host_is_invalid() -> None:
     async def check() -> None:
         async with Cluster(nodes=1, dns=False, time="virtual") as cluster:
-            assert await cluster.call(asyncio.to_thread, outcome, "192.0.2.1") == expected
+            assert await cluster.call(asyncio.to_thread, outcome, "192.0.2.1") == errno.EINVAL
             for own in ("", "127.0.0.1"):
                 assert await cluster.call(asyncio.to_thread, outcome, own) == errno.ECONNREFUSED
 
-    with Simulation(0, behavior=behavior) as simulation:
+    with Simulation(0) as simulation:
         simulation.run(check())

@@ -11,7 +11,6 @@ import time
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.base.behavior import Behavior
 from podwire.testing.simulation.simulation import Simulation
 
 SERVER = ("server", 80)
@@ -77,13 +76,3 @@ def test_calls_wait_as_on_linux() -> None:
     with Simulation(0) as simulation:
         delays = simulation.run(measure_in_a_pod())
     assert delays == pytest.approx({"nagle": 0.04, "nodelay": 0, "linger": 3, "close": 5}, abs=0.01)
-
-
-@pytest.mark.slow
-def test_no_call_waits_with_an_older_replay_file() -> None:
-    with (
-        Simulation(0, behavior=Behavior(linux_sockets=False)) as simulation,
-        pytest.warns(Warning, match="SO_LINGER, which has no effect with this replay file"),
-    ):
-        delays = simulation.run(measure_in_a_pod())
-    assert max(delays.values()) < 0.01

@@ -12,7 +12,6 @@ from aiohttp import web
 import podwire
 from podwire.agents.networks import NAMES
 from podwire.emulator.base import task_order
-from podwire.emulator.base.behavior import Behavior
 from podwire.testing.simulation.simulation import Simulation
 from tests.support import recorded_runs
 
@@ -74,13 +73,6 @@ def test_the_portable_order_is_the_same_in_every_version() -> None:
         assert simulation.run(iterations_of_a_late_join()) == 2
 
 
-def test_older_replay_files_get_the_order_of_their_python() -> None:
-    with Simulation(0, behavior=Behavior(portable_order=False)) as simulation:
-        assert simulation.run(aiohttp_starts_eagerly()) == IS_EAGER
-        assert simulation.run(wait_for_keeps_the_task()) == IS_EAGER
-        assert simulation.run(iterations_of_a_late_join()) == (0 if IS_EAGER else 2)
-
-
 @pytest.mark.slow
 def test_served_code_and_real_time_keep_the_order_of_their_python() -> None:
     async def in_pod() -> bool:
@@ -89,3 +81,4 @@ def test_served_code_and_real_time_keep_the_order_of_their_python() -> None:
 
     assert podwire.run(in_pod, time="virtual") == IS_EAGER
     assert asyncio.run(aiohttp_starts_eagerly()) == IS_EAGER
+    assert asyncio.run(wait_for_keeps_the_task()) == IS_EAGER

@@ -8,9 +8,6 @@ import contextlib
 import pytest
 
 from podwire.testing.search.core.guide import JITTERS_US
-from podwire.testing.search.plan import ChaosPlan
-from podwire.testing.search.replay_file import read_replay
-from podwire.testing.search.reproduction import run_of
 from podwire.testing.simulation.simulation import Simulation
 
 
@@ -45,14 +42,14 @@ async def loses_a_handover() -> bool:
 
 
 @pytest.mark.parametrize("jitter_us", JITTERS_US)
-@pytest.mark.parametrize(("version", "races"), [(3, False), (4, False), (5, True)])
-def test_equal_timeouts_race_except_in_older_files(simulation, tmp_path, jitter_us, version, races):
-    file = tmp_path / "replay.yaml"
-    file.write_text(f"{{version: {version}, seed: 1, jitter_us: {jitter_us}, faults: []}}")
-    run_of(read_replay(str(file)), None).apply_to(plan := ChaosPlan())
-    simulation.loop.behavior = plan.behavior
-    simulation.reseed(plan.seed, plan.jitter_us)
-    assert simulation.run(loses_a_handover()) is races
+def test_equal_timeouts_race(simulation, jitter_us):
+    simulation.reseed(1, jitter_us)
+    assert simulation.run(loses_a_handover())
+
+
+def test_equal_timeouts_do_not_race_without_jitter(simulation):
+    simulation.reseed(1)
+    assert not simulation.run(loses_a_handover())
 
 
 def test_timers_keep_their_order_and_many_take_less_than_a_millisecond(simulation) -> None:

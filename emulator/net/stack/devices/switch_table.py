@@ -46,7 +46,7 @@ class SwitchTable:
         self.planned_owner: Callable[[int], int] = _no_machine
         # The same for the addresses that peers have reported.
         self._ipv6_owners: dict[int, int] = {}
-        # False if a peer may be a real VXLAN endpoint or from before 0.3.0: those send no frames.
+        # False if a peer may be a real VXLAN endpoint, which sends no frames.
         self.all_send_frames = False
         self._heard: set[int] = set()
         # Machine addresses at which a server is reachable even while the machine is not.

@@ -108,7 +108,6 @@ class PodServer(asyncio.AbstractServer):
         self._listeners: list[Any] = []
         self._is_started = bool(options.get("start_serving", True))
         self.backlog: int = options.get("backlog", ASYNCIO_BACKLOG)
-        self._kernel_backlog = MAX_BACKLOG
         # The socket options that connections inherit.
         self.inherited: dict[Option, Any] = {
             (socket.SOL_SOCKET, socket.SO_TYPE): socket.SOCK_STREAM
@@ -161,7 +160,7 @@ class PodServer(asyncio.AbstractServer):
                 None if is_separate else host,
                 port,
                 family=family,
-                backlog=self._kernel_backlog,
+                backlog=MAX_BACKLOG,
             )
             self._listeners.append(listener)
             view = SocketView(socket.SOCK_STREAM, listener.address, on_option=self.apply_options)
@@ -185,7 +184,7 @@ class PodServer(asyncio.AbstractServer):
 
     def _accepted(self, transport: PodTransport) -> None:
         if not self._is_started:
-            if len(self.waiting) < self._kernel_backlog and not self._closed.is_set():
+            if len(self.waiting) < MAX_BACKLOG and not self._closed.is_set():
                 self.waiting.append(transport)
                 self.on_waiting()
             else:

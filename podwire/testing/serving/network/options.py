@@ -112,7 +112,7 @@ def in_format(value: int | bytes, size: int = 0) -> int | bytes:
     return value.to_bytes(INT_BYTES, sys.byteorder, signed=True)[:size] if value else bytes(size)
 
 
-def check_range(instance: Instance, option: Option, value: Any) -> None:
+def check_range(option: Option, value: Any) -> None:
     """Raise EINVAL for a value that Linux rejects, such as a keepalive interval of 0."""
     if option == LINGER:
         given = normalized(value)
@@ -130,8 +130,8 @@ def stored_value(values: Mapping[Option, Any], option: Option) -> Any:
     return values.get(option, 0)
 
 
-def visible_value(instance: Instance | None, values: Mapping[Option, Any], option: Option) -> Any:
-    """Return the value that ``getsockopt`` reports; an older replay file has no defaults."""
+def visible_value(values: Mapping[Option, Any], option: Option) -> Any:
+    """Return the value that ``getsockopt`` reports."""
     if option not in values:
         return DEFAULTS.get(option, 0)
     return stored_value(values, option)

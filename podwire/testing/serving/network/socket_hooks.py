@@ -154,7 +154,7 @@ def _setsockopt(original: Hook, sock: socket.socket, level: int, option: int, *v
         original(sock, level, option, *value)
         return
     if plain is not None:
-        socket_options.check_range(instance, key, value[0])
+        socket_options.check_range(key, value[0])
         plain.set_option(sock, level, option, socket_options.normalized(value[0]))
     else:
         if key not in socket_options.MEMBERSHIPS:
@@ -174,7 +174,7 @@ def _getsockopt(original: Hook, sock: socket.socket, level: int, option: int, *s
     if (level, option) not in plain.options and level == socket.SOL_SOCKET:
         return original(sock, level, option, *size)
     socket_options.warn_if_unreadable(plain.instance, level, option)
-    value = socket_options.visible_value(plain.instance, plain.options, (level, option))
+    value = socket_options.visible_value(plain.options, (level, option))
     return socket_options.in_format(value, *size)
 
 

@@ -82,7 +82,7 @@ class SocketView:
         """Set an option."""
         self._check_open()
         if (instance := CURRENT.get()) is not None:
-            check_range(instance, (level, option), value)
+            check_range((level, option), value)
             warn_if_ignored(instance, level, option, value, self.type)
         self.apply_options({(level, option): normalized(value)})
 
@@ -96,4 +96,4 @@ class SocketView:
         self._check_open()
         if (instance := CURRENT.get()) is not None:
             warn_if_unreadable(instance, level, option)
-        return in_format(visible_value(instance, self.options, (level, option)), size)
+        return in_format(visible_value(self.options, (level, option)), size)

@@ -83,7 +83,7 @@ class PodTransport(Boundary, asyncio.Transport):
             return
         self._inbox.append(data)
         self._unread_bytes += len(data)
-        limit = (self.options.receive_buffer) or MAX_UNREAD_BYTES
+        limit = self.options.receive_buffer or MAX_UNREAD_BYTES
         if self._unread_bytes >= limit and not self._is_full:
             self._is_full = True
             self._inner.pause_reading()
@@ -162,7 +162,7 @@ class PodTransport(Boundary, asyncio.Transport):
 
     def close(self) -> None:
         """Close the socket once the write buffer is empty, which can take as long as a cut."""
-        self._close(has_unread=(self._unread_bytes > 0 and not self._is_reading))
+        self._close(has_unread=self._unread_bytes > 0 and not self._is_reading)
 
     def _close(self, *, has_unread: bool) -> None:
         if self._defers_errors() and not self._is_writing_paused:

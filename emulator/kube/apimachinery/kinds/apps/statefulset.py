@@ -140,7 +140,7 @@ def _with_claims(spec: Object) -> Object:
 
 
 def _validate_update(new: Object, old: Object) -> list[FieldError]:
-    # An object of an earlier release may lack what is filled in today.
+    # An object that an earlier release stored may lack what is filled in today.
     old = copy_json(old)
     _set_defaults(old)
     after = {k: v for k, v in (new.get("spec") or {}).items() if k not in _MUTABLE}

@@ -93,7 +93,7 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
 
 
 def _prepare_for_create(obj: Object) -> None:
-    # Not among the defaults, which updates get too: pods from before 0.4.0 lack these values.
+    # Not among the defaults, which updates get too: pods stored before 0.4.0 lack these values.
     set_pod_request_defaults(obj["spec"])
     merge_label_keys(obj)
     obj["status"] = {"phase": "Pending", "qosClass": pod_qos_class(obj["spec"])}

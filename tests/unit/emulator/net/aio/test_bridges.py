@@ -8,14 +8,13 @@ from typing import Any
 import pytest
 
 from podwire.emulator.base.errors import PeerError
-from podwire.emulator.net.aio import socket_frames, socket_server
+from podwire.emulator.net.aio import socket_server
 from podwire.emulator.net.aio.bridge_transport import bridged
 from podwire.emulator.net.aio.remote_link import Link
-from podwire.emulator.net.aio.socket_frames import Kind, frame, frame_head
-from podwire.emulator.net.aio.socket_options import BRIDGE, SocketOptions
+from podwire.emulator.net.aio.socket_options import SocketOptions
 from podwire.emulator.net.stack.sock.tcp_state import State
 from tests.support.waiting import until
-from tests.unit.emulator.net.aio.test_stack_network import B, Host, Wire, a, b, echo, wire
+from tests.unit.emulator.net.aio.test_stack_network import B, Host, Wire, a, b, wire
 
 __all__ = ["a", "b", "wire"]
 
@@ -162,41 +161,11 @@ async def test_a_container_exit_does_not_reset_a_lingering_close(wire, a, b, mon
     listener.close()
 
 
-@pytest.mark.parametrize("wire", ["outside"], indirect=True)
-async def test_an_earlier_release_gets_only_the_frames_that_it_knows(a, b, monkeypatch) -> None:
-    """Without the field ``credit``, each side takes the other for an earlier release."""
-    serve, kinds = socket_server.SocketServer.serve, set()
-
-    def serve_without_credit(self, request, *rest):
-        return serve(self, {**request, "credit": None}, *rest)
-
-    def respond_without_credit(writer, credit=None, **fields) -> None:
-        writer.write(frame(Kind.HEAD, fields))
-
-    def recording_head(data: bytes):
-        kinds.add(data[0])
-        return frame_head(data)
-
-    monkeypatch.setattr(socket_server.SocketServer, "serve", serve_without_credit)
-    monkeypatch.setattr(socket_server, "_respond", respond_without_credit)
-    for module in (socket_server, socket_frames):
-        monkeypatch.setattr(module, "frame_head", recording_head)
-    server = await b.network.start_server(echo, B, 7)
-    server.set_options(SocketOptions(max_unaccepted=1))
-    reader, writer = await a.network.open_connection(B, 7)
-    assert writer.get_extra_info(BRIDGE) is None
-    writer.transport.keep_alive(60, 1, 1)
-    writer.write(DATA)
-    writer.write_eof()
-    assert await reader.read() == DATA
-    writer.close()
-    server.close()
-    assert max(kinds) == Kind.KEEPALIVE
-
-
-def test_options_of_later_releases_are_skipped_and_invalid_ones_rejected() -> None:
-    assert SocketOptions.from_wire({"nagle": True, "later": "x"}) == SocketOptions(nagle=True)
-    for fields in ([], {"send_buffer": -1}, {"linger_s": "1"}):
+def test_invalid_options_are_rejected() -> None:
+    valid = SocketOptions(nagle=True)._asdict()
+    assert SocketOptions.from_wire(valid) == SocketOptions(nagle=True)
+    changes = ({"send_buffer": -1}, {"linger_s": "1"}, {"unknown": 1})
+    for fields in ([], {"nagle": True}, *(valid | change for change in changes)):
         with pytest.raises(PeerError, match="invalid socket options"):
             SocketOptions.from_wire(fields)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 
-from podwire.emulator.base.behavior import CURRENT, Behavior
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.underlay import Egress
@@ -47,15 +46,14 @@ def test_packets_of_a_batch_get_lost_one_by_one() -> None:
     assert pieces == sorted(pieces)
 
 
-def duplicated(item: Egress, behavior: Behavior = CURRENT) -> list[bytes]:
+def duplicated(item: Egress) -> list[bytes]:
     """Return the payloads of the batches that arrive."""
     links = LinkImpairments(lambda _: (Impairment(duplicate=100),), random.Random(0))
-    return [batch.payload for _, batch in links.carry(item, 0.0, behavior)]
+    return [batch.payload for _, batch in links.carry(item, 0.0)]
 
 
 def test_the_copy_of_a_datagram_is_a_separate_datagram() -> None:
     assert duplicated(Egress(3, "vxlan", b"abc", 0)) == [b"abc", b"abc"]
-    assert duplicated(Egress(3, "vxlan", b"abc", 0), Behavior(exact_faults=False)) == [b"abcabc"]
 
 
 def test_copies_do_not_make_a_batch_longer() -> None:

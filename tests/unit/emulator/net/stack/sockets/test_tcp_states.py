@@ -592,7 +592,6 @@ def end_of_silence(c: TcpConnection) -> float:
 
 def test_keepalive_does_not_end_a_connection_with_queued_data() -> None:
     c = established(window=0)
-    c.keepalive_at_zero_window = False
     c.keep_alive(10, 2, 3, now=0)
     c.send(b"x")
     assert end_of_silence(c) > 900
