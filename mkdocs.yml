@@ -18,7 +18,6 @@ validation:
 hooks:
   - docs/tools/lessons_link.py
   - docs/tools/output_blocks.py
-  - docs/tools/redirects.py
   - docs/tools/repository_links.py
   - docs/tools/self_contained.py
   - docs/tools/table_pipes.py
@@ -176,10 +175,3 @@ nav:
       - upgrading.md
       - repository/CHANGELOG.md
 not_in_nav: /upgrading-archive.md
-
-extra:
-  # Removed page → its replacement.
-  redirects:
-    long-searches.md: fault-search.md
-    real-time-search.md: replicated-servers.md
-    replays.md: fault-search.md

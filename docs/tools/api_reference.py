@@ -28,10 +28,9 @@ if TYPE_CHECKING:
 INTRODUCTION: Final = """\
 Podwire's public API is the module `podwire` with the pytest plugin, and two modules for extensions:
 [`podwire.networks` and `podwire.images`](extension-api.md). Every type on this page can be imported
-from `podwire`. Later releases keep these names working.
- All other modules are internal and may change, except that import paths which
-an earlier release documented remain as aliases. For an introduction with examples, see
-[Integration tests](testing.md)."""
+from `podwire`. If a later release changes one of these names, its [changelog](../CHANGELOG.md) has
+the upgrade step. All other modules are internal and may change. For an introduction with examples,
+see [Integration tests](testing.md)."""
 EXTENSIONS: Final = """\
 These modules are for authors of [pod networks](networks.md) and
 [images](workloads.md#writing-a-custom-image). A type that

@@ -71,8 +71,6 @@ MEASUREMENTS: Final = ("docs/benchmarks.md", "docs/evaluation.md")
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
 TESTS: Final = ("tests/", "tools/")
-# The copies of a release's examples must not change.
-FROZEN_TESTS: Final = "tests/released/manual-"
 # It needs the non-standard words as its input.
 OWN_TEST: Final = "tests/unit/docs/test_wording.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
@@ -279,8 +277,7 @@ def user_facing_files(root: Path) -> Iterator[str]:
 def files_with_tests(root: Path) -> list[str]:
     """Return the paths, relative to ``root``, of the files whose test names are checked."""
     files = (each for top in TESTS for each in (root / top).rglob("*.py"))
-    paths = (each.relative_to(root).as_posix() for each in files)
-    return sorted(path for path in paths if not path.startswith(FROZEN_TESTS))
+    return sorted(each.relative_to(root).as_posix() for each in files)
 
 
 def main(arguments: Iterable[str], root: Path = ROOT) -> int:

@@ -75,7 +75,7 @@ FILES = {
 }
 
 
-def build_site(root: Path, changes: dict[str, str], redirect_to: str = "page.md") -> Path:
+def build_site(root: Path, changes: dict[str, str]) -> Path:
     for name, text in (FILES | changes).items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
@@ -84,7 +84,6 @@ def build_site(root: Path, changes: dict[str, str], redirect_to: str = "page.md"
         docs_dir=str(root / "docs"),
         site_dir=str(root / "site"),
         nav=["index.md", "page.md"],
-        extra={"redirects": {"removed.md": redirect_to}},
     )
     build(config)
     return root / "site"
@@ -163,25 +162,6 @@ def test_broken_links_and_anchors_fail_the_build(
         assert any(word in warning for warning in warnings), word
 
 
-@pytest.mark.parametrize(
-    ("changes", "target", "error"),
-    [
-        ({}, "gone.md", "to gone.md, which does not exist"),
-        ({"docs/removed.md": "# Back again"}, "page.md", "removed.md, which exists"),
-    ],
-)
-def test_a_wrong_redirect_fails_the_build(
-    changes: dict[str, str],
-    target: str,
-    error: str,
-    tmp_path: Path,
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    with pytest.raises(Abort):
-        build_site(tmp_path, changes, redirect_to=target)
-    assert error in caplog.text
-
-
 def test_an_image_from_another_host_fails_the_build(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -210,7 +190,7 @@ def test_what_counts_as_loading(tmp_path: Path, name: str, text: str, loads: boo
 
 
 @pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed")
-async def test_search_and_redirects_work_without_other_hosts(site: Path, tmp_path: Path) -> None:
+async def test_search_works_without_other_hosts(site: Path, tmp_path: Path) -> None:
     app = web.Application()
     app.router.add_static("/", site)
     async with TestServer(app, host="127.0.0.1") as server, browser(tmp_path) as page:
@@ -219,11 +199,6 @@ async def test_search_and_redirects_work_without_other_hosts(site: Path, tmp_pat
         link = ".md-search-result__link[href*=clusterpartition]"
         found = await page.until(f"document.querySelector('{link}').href")
         assert found.startswith(f"{origin}page.html")
-
-        # In a frame, so that the redirect does not replace the document that waits for it.
-        frame = '<iframe src="removed.html#clusterpartition"></iframe>'
-        await page.evaluate(f"document.body.insertAdjacentHTML('beforeend', '{frame}')")
-        await page.until(f"frames[0].location.href == '{origin}page.html#clusterpartition'")
         assert [url for url in page.requests if not url.startswith((origin, "data:"))] == []
 
 

@@ -172,7 +172,9 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
     assert f"ok kubectl {advice}" in " ".join(doctor.stdout.split())
 
 
-def test_a_cluster_starts_in_a_project_with_our_directories_names(python: Path, project: Path) -> None:
+def test_a_cluster_starts_in_a_project_with_our_directories_names(
+    python: Path, project: Path
+) -> None:
     podwire = (python.parent / "podwire", python)
     env = {"PODWIRE_HOME": str(project / "home")}
     for command in ((podwire[0],), (podwire[1], "-m", "podwire")):

@@ -110,12 +110,9 @@ def test_banned_words_are_found_once_in_any_code(path: str) -> None:
     ]
 
 
-def test_the_command_checks_test_names_except_in_frozen_programs(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    for directory in ("tests/unit", "tests/released/manual-0.7.0"):
-        (tmp_path / directory).mkdir(parents=True)
-        (tmp_path / directory / "test_a.py").write_text("def test_it_is_told(): ...\n")
+def test_the_command_checks_test_names(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "tests/unit").mkdir(parents=True)
+    (tmp_path / "tests/unit/test_a.py").write_text("def test_it_is_told(): ...\n")
 
     assert wording.main([], tmp_path) == 1
     assert capsys.readouterr().out == "tests/unit/test_a.py:1: 'told': use reported or notified\n"
