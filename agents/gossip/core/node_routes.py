@@ -6,8 +6,8 @@ decide again.  It passes the packet along the path, even past a broken link of i
 packets do not leave.  So packets follow the loop-free paths of the pods, whatever each node's
 setting.
 
-A relay without these routes, such as one before 0.7.0, sends the packet over its direct link to the
-destination, where it arrives or is lost.
+A relay without these routes sends the packet over its direct link to the destination, where it
+arrives or is lost.
 """
 
 from __future__ import annotations

@@ -4,9 +4,8 @@ Nodes take subnets for their pods by themselves (``subnets``).  If two have the 
 that started first keeps it, and the other takes another and moves its pods.  All nodes know this
 rule, so they agree before the other has a new subnet.
 
-The name that comes first wins a tie, and also if any claimant lacks the tag ``podwire:since``,
-because that is the only rule of releases before 0.5.0.  The nodes that a cluster starts with have
-no such tag until a node with one contests their subnet; they then advertise 0 before they decide.
+A node that joins advertises its start in the tag ``podwire:since``.  A node without that tag, such
+as one that the cluster starts with, counts as the oldest.  The name that comes first wins a tie.
 
 A suspected node keeps its routes; those of a node that failed or left are removed.  If the direct
 link to a node is avoided, its pods are reached through the first relay of its path.
@@ -74,7 +73,7 @@ class _Node(NamedTuple):
     subnets: tuple[Prefix, ...]
     rejected: tuple[Prefix, ...] = ()
     subnet6: Prefix | None = None
-    since_ms: int | None = None
+    since_ms: int = 0
     ip6: int = 0
 
 
@@ -204,8 +203,6 @@ class PodRoutes:
 
     def _ranked(self, names: tuple[str, ...]) -> tuple[str, ...]:
         """Sort the claimants of a subnet, the winner first."""
-        if any(self._nodes[name].since_ms is None for name in names):
-            return _in_order(*names)
         return tuple(sorted(names, key=lambda name: (self._nodes[name].since_ms, name)))
 
     def _remove_owner(self, subnet: Prefix, name: str) -> None:
@@ -284,16 +281,6 @@ class PodRoutes:
     def has_conflicts(self) -> bool:
         """True if any subnet has several claimants."""
         return bool(self._shared)
-
-    @property
-    def is_contested_by_age(self) -> bool:
-        """True if a claimant of one of this node's subnets advertises when it started."""
-        return any(
-            self._nodes[name].since_ms is not None
-            for subnet in self._shared
-            if self._own_name in self._owners[subnet]
-            for name in self._owners[subnet]
-        )
 
     @property
     def lost(self) -> list[tuple[Prefix, str]]:

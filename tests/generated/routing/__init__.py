@@ -41,5 +41,6 @@ The summary also names the worst cases that passed: by outage, by delivery and b
 step after ``aiming`` it, and ``referee`` has ``route_checks`` and ``member_checks`` compare the
 nodes' tables with the graph, by the step's ``deadlines``.
 ``baseline`` has the measurements of version 0.3.0, and ``pods`` replaces ``network`` by a cluster.
+``mutants`` has the defects with which tests show that the judge can fail.
 ``zoo`` is a separate command, which measures the round trips on real topologies.
 """

@@ -13,6 +13,7 @@ import pytest
 from podwire.agents.gossip.core.membership import PORT, Membership
 from podwire.agents.gossip.core.outbox import Datagram
 from podwire.agents.gossip.core.settings import GossipSettings
+from tests.generated.routing import mutants
 from tests.generated.routing.cases import THEMES, case_of
 from tests.generated.routing.changes import Case, Change, Flow, Kind, Step
 from tests.generated.routing.families import FAMILIES, cuts_of
@@ -99,14 +100,17 @@ TRANSFER = (
     Change(Kind.RATE, links=TRIANGLE, value=256_000),
     Change(Kind.TRANSFER, links=((0, 2),), value=10),
 )
-FAULTS_OF_0_6_0 = {
+# A case, the criterion that it violates with a defect, and the function that plants the defect.
+DEFECTS = {
     "dead relay": (
         Case(0, 6, steps_of(BUSY, RING, Change(Kind.DEATH_ON_PATH, (0, 2)))),
         "slow-failover",
+        mutants.delay_failover,
     ),
     "cut on a ring": (
         Case(0, 6, steps_of(BUSY, RING, Change(Kind.CUT_ON_PATH, (0, 2), value=0.5))),
         "slow-failover",
+        mutants.delay_failover,
     ),
     "black hole": (
         Case(
@@ -115,6 +119,7 @@ FAULTS_OF_0_6_0 = {
             steps_of(Flow(0, 1, is_full_size=True), Change(Kind.MTU, links=((1, 0),), value=1400)),
         ),
         "black-hole",
+        mutants.ignore_black_holes,
     ),
     "own queue": (
         Case(
@@ -124,18 +129,19 @@ FAULTS_OF_0_6_0 = {
             metric="latency",
         ),
         "route-changes",
+        mutants.forget_queues,
     ),
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", FAULTS_OF_0_6_0)
-def test_the_judge_finds_a_fault_only_in_the_behavior_before_0_7_0(fault: str) -> None:
-    case, criterion = FAULTS_OF_0_6_0[fault]
+@pytest.mark.parametrize("name", DEFECTS)
+def test_a_case_fails_only_with_its_defect(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    case, criterion, plant_defect = DEFECTS[name]
     result = run_case(case)
     assert not result.failures, describe(result)
-    settings = GossipSettings(metric=case.metric, complete_detours=False)
-    assert criterion in run_case(case, settings=settings).criteria
+    plant_defect(monkeypatch)
+    assert criterion in run_case(case).criteria
 
 
 def test_the_summary_names_the_case_whose_route_loses_the_most() -> None:

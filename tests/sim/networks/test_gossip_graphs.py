@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import podwire
-from podwire.emulator.base.behavior import Behavior
+from tests.generated.routing import mutants
 from tests.generated.routing.changes import Case, Change, Flow, Kind, Step
 from tests.generated.routing.families import cuts_of
 from tests.generated.routing.graph import FULL_SIZE, both_ways
@@ -64,21 +64,22 @@ def test_a_relay_that_does_not_forward_is_avoided(relay: int) -> None:
     assert_passes(4, [Flow(0, 2)], shape("ring", 4), Change(Kind.STOP_FORWARDING, (relay,)))
 
 
-def test_node_addresses_follow_the_detours_only_since_0_7_0() -> None:
+def test_node_addresses_follow_the_detours_only_with_the_setting() -> None:
     steps = (Step(flows=(Flow(0, 2),)), Step((shape("line", 3),)))
     case = Case(1, 3, steps, routes_node_addresses=True)
     result = run_case_with_pods(case, ip_family="dual")
     assert not result.failures, describe(result)
-    assert run_case_with_pods(case, Behavior(complete_detours=False)).criteria == {"lost-packet"}
+    without_setting = {"network": {"type": "gossip"}}
+    assert run_case_with_pods(case, file=without_setting).criteria == {"lost-packet"}
 
 
-def test_an_mtu_black_hole_is_avoided_only_since_0_7_0() -> None:
+def test_an_mtu_black_hole_is_avoided(monkeypatch: pytest.MonkeyPatch) -> None:
     black_hole = Change(Kind.MTU, links=((0, 1),), value=FULL_SIZE - 1)
     case = Case(1, 3, (Step(flows=(Flow(0, 1, is_full_size=True),)), Step((black_hole,))))
     result = run_case_with_pods(case)
     assert not result.failures, describe(result)
-    before = run_case_with_pods(case, Behavior(complete_detours=False))
-    assert before.criteria == {"black-hole"}
+    mutants.ignore_black_holes(monkeypatch)
+    assert run_case_with_pods(case).criteria == {"black-hole"}
 
 
 def test_a_connection_to_a_service_survives_a_change_to_three_relays() -> None:

@@ -353,7 +353,7 @@ async def test_a_server_at_a_nodes_address_is_not_relayed(shared: str) -> None:
 
 
 async def test_a_relay_without_the_routes_delivers_over_its_direct_link() -> None:
-    """A node of an earlier release has none, and neither has one without the setting."""
+    """A node without the setting has none."""
     async with ring(4, topology="line") as cluster:
         await sh(cluster, "node-1", "iptables -t raw -F GOSSIP-NODE-RELAY")
         await sh(cluster, "node-1", "ip rule del pref 32002 && ip rule del pref 32003")

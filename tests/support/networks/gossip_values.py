@@ -54,8 +54,8 @@ def node(
     return record(number, state, incarnation=incarnation, meta=meta)
 
 
-def earlier_node(number: int) -> MemberRecord:
-    """Return the record of a node whose release advertises no links."""
+def node_without_report(number: int) -> MemberRecord:
+    """Return the record of a node whose tags have no room for its link report."""
     tags = parse_tags(node(number).meta)
     del tags["links"]
     return record(number, meta=emit_tags(tags))

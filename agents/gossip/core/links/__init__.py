@@ -47,8 +47,7 @@ witnesses or start an alarm.
 **Paths.**  ``advertiser`` puts the exceptions into a serf tag (``report``).  ``flooding`` brings it
 to every node, ``digests`` finds those that missed it, and ``merges`` ends a partition.  ``graph``
 holds all reports, and ``paths`` computes the cheapest paths.  If a node has none, a link that only
-one end reports as down is the last resort.  ``earlier_release`` finds relays to nodes that
-advertise nothing.
+one end reports as down is the last resort.
 
 **SWIM.**  ``router`` connects all this with the membership.  ``knowledge`` keeps probes off broken
 links.  ``accusations`` corrects outdated verdicts, gives suspects behind slow links more time, and

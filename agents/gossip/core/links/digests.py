@@ -86,8 +86,7 @@ class Digests:
         graph = self._graph
         self.send_at = math.inf if graph.is_full_mesh else now + self._interval_s
         self._unsent_since = math.inf
-        reachable = graph.nodes.keys() - graph.cut_off
-        root = min((node for node in reachable if graph.takes_part(node)), default=graph.own)
+        root = min(graph.nodes.keys() - graph.cut_off, default=graph.own)
         targets = {graph.next_hops.get(root, root), *self._in_doubt}
         if neighbors and not self._in_doubt:
             targets.add(self._rng.choice(sorted(neighbors)))

@@ -7,10 +7,9 @@ addresses cost a quarter of a byte each, and 300 nodes need 90 of the 512 bytes 
 
 With the metric ``latency``, a last word has the measurable round trips, in milliseconds and in the
 order of its addresses: ``rtt-40-7:127.5.1.3/5`` gives 40 ms for 127.5.1.3, and 7 ms for .5.  With
-none to list, ``rtt:0.0.0.0/0`` still shows the metric.  The numbers precede the colon because
-releases before 0.6.0 skip a word of an unknown kind, but reject a report with any other syntax.
+none to list, ``rtt:0.0.0.0/0`` still shows the metric.
 
-A node without the tag is of a release before 0.4.0, and does not take part in link-state routing.
+If a node's other tags leave no room for this one, only its peers report the problems of its links.
 """
 
 from __future__ import annotations
@@ -57,8 +56,8 @@ class Report(NamedTuple):
     """The addresses of the neighbors with each problem.
 
     ``slow`` links stay in use, and only extend the time to refute a suspicion.  ``flapping`` links
-    and those with ``no_large_packets`` are also listed as ``lossy``, so nodes that do not know
-    those words compute the same paths.
+    and those with ``no_large_packets`` are also listed as ``lossy``, which decides the paths;
+    their own words only name the reason.
     ``round_trips`` has milliseconds by address, and is None if the node does not route by latency.
     """
 
@@ -178,7 +177,7 @@ def _format_blocks(addresses: Collection[int]) -> Iterator[str]:
 
 
 def _parse_words(text: str) -> Report:
-    """Read the words of a report, and skip problems that a later release may add."""
+    """Read the words of a report; those of an unknown kind have no effect."""
     found: dict[str, frozenset[int]] = {}
     round_trips = None
     for word in text.split(" "):

@@ -193,7 +193,7 @@ class SizeMonitor:
         if now < self._due_at:
             return
         for route, test in list(self._tests.items()):
-            if not self._graph.takes_part(route.via) or route.via in self._links.down:
+            if route.via not in self._graph.nodes or route.via in self._links.down:
                 del self._tests[route]
                 self.has_changes = self.has_changes or test.has_failed
             elif test.timer <= now and test.is_active:

@@ -117,7 +117,7 @@ class TunnelMonitor:
 
     def _is_meaningful(self, route: Route) -> bool:
         graph, links = self._graph, self._links
-        if not graph.takes_part(route.target) or route.via not in graph.nodes:
+        if route.target not in graph.nodes or route.via not in graph.nodes:
             return False
         if route.via in links.down:
             return False

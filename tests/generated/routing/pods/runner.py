@@ -9,7 +9,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import podwire
-from podwire.emulator.base.behavior import CURRENT, Behavior
 from tests.generated.routing.aiming import aimed
 from tests.generated.routing.changes import Kind
 from tests.generated.routing.graph import Graph, Paths, Use
@@ -29,7 +28,7 @@ CHECK_S = 1.0
 IN_FLIGHT_S = 0.5
 
 
-def run_case_with_pods(case: Case, behavior: Behavior = CURRENT, **cluster_options: Any) -> Result:
+def run_case_with_pods(case: Case, **cluster_options: Any) -> Result:
     """Run and judge a case up to its first join, which virtual time does not support."""
     steps = tuple(itertools.takewhile(lambda step: Kind.JOIN not in step.kinds, case.steps))
     result = Result(replace(case, steps=steps))
@@ -41,7 +40,6 @@ def run_case_with_pods(case: Case, behavior: Behavior = CURRENT, **cluster_optio
     options |= cluster_options
 
     async def main() -> None:
-        asyncio.get_running_loop().behavior = behavior  # type: ignore[attr-defined]
         async with podwire.Cluster(time="virtual", **options) as cluster:
             addresses = {node: await _address_of(cluster, node) for node in range(case.nodes)}
             await _Run(cluster, addresses, result).run()

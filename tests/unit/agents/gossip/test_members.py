@@ -23,10 +23,8 @@ from tests.support.networks.gossip_values import (
     Members,
     addresses,
     alive,
-    earlier_node,
     just_after,
     just_before,
-    node,
     record,
 )
 
@@ -325,20 +323,6 @@ def test_an_unchanged_or_leaving_member_does_not_repeat_its_record_after_the_sta
         members.outputs()
         members.table.handle_timer(9.0)
         assert members.outputs() == NOTHING
-
-
-def test_only_a_first_planned_record_is_corrected_by_a_node_of_an_earlier_release() -> None:
-    def is_corrected(members: Members, claim=None) -> bool:
-        claim = claim or earlier_node(2)
-        members.learn(claim)
-        return members.table.get("n2") == claim
-
-    assert is_corrected(Members(expected=[node(2)]))
-    assert not is_corrected(Members(node(2)))
-    assert not is_corrected(Members(node(2, SUSPECT), expected=[node(2)]))
-    assert not is_corrected(Members(node(2, incarnation=2), expected=[node(2)]))
-    assert not is_corrected(Members(expected=[node(2)]), record(2, meta=earlier_node(3).meta))
-    assert not is_corrected(Members(expected=[record(2, meta=b"web")]), record(2))
 
 
 def test_only_a_small_planned_cluster_sends_updates_directly_to_all() -> None:

@@ -58,4 +58,4 @@ def test_only_the_relay_that_the_ends_choose_names_them():
         assert relays(node(2, state=state)) == {"n3": [("n1", "n4")]}
     serf_agent = node(2)._replace(meta=emit_tags({LINKS: ALL_LINKS_OK}))
     assert relays(serf_agent) == {"n3": [("n1", "n4")]}
-    assert relays(node(2, has_report=False)) == {"n3": [("n1", "n4")]}
+    assert relays(node(2, has_report=False)) == {"n2": [("n1", "n4")]}

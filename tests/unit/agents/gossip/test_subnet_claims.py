@@ -15,7 +15,7 @@ from podwire.emulator.net.addr import Prefix
 
 SUBNET = Prefix.parse("10.244.1.0/24")
 TAGS = NodeTags(1, (SUBNET,), 1, 2)
-Claim = tuple[str, int | None]
+Claim = tuple[str, int]
 
 
 def routes_of(own: str, claims: list[Claim]) -> PodRoutes:
@@ -35,29 +35,17 @@ def test_numbers_are_unique_and_the_first_nodes_keep_their_shares(now: list[int]
 
 
 @pytest.mark.parametrize(
-    ("a", "b", "winner"), [(9, 5, "b"), (9, 0, "b"), (5, 5, "a"), (9, None, "a"), (None, 5, "a")]
+    ("a", "b", "winner"), [(9, 5, "b"), (9, 0, "b"), (5, 5, "a"), (0, 5, "a"), (0, 0, "a")]
 )
-def test_age_decides_only_if_all_advertise_it(a: int | None, b: int | None, winner: str) -> None:
+def test_the_older_node_wins_and_the_first_name_a_tie(a: int, b: int, winner: str) -> None:
     route = routes_of("c", [("a", a), ("b", b)]).take_changes()[SUBNET]
     assert route is not None
     assert route.node == winner
 
 
-@given(st.lists(st.tuples(st.sampled_from("abc"), st.none() | st.integers(0, 3)), min_size=1))
-def test_one_claimant_stays_also_among_earlier_releases(history: list[Claim]) -> None:
-    claims = dict(history)
-
-    def stays(name: str) -> bool:
-        is_earlier_release = claims[name] is None
-        return name == min(claims) if is_earlier_release else not routes_of(name, history).lost
-
-    assert sum(map(stays, claims)) == 1
-
-
-def test_only_a_claimant_with_an_age_calls_for_the_own_one() -> None:
-    assert routes_of("b", [("a", 5), ("b", None)]).is_contested_by_age
-    assert not routes_of("b", [("a", None), ("b", None)]).is_contested_by_age
-    assert not routes_of("c", [("a", 5), ("b", None)]).is_contested_by_age
+@given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 3)), min_size=1))
+def test_exactly_one_claimant_stays(history: list[Claim]) -> None:
+    assert sum(not routes_of(name, history).lost for name in dict(history)) == 1
 
 
 def test_the_age_is_left_out_if_it_is_invalid_or_does_not_fit() -> None:

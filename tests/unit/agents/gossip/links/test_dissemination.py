@@ -12,7 +12,7 @@ from podwire.agents.gossip.core.links.flooding import Flooding
 from podwire.agents.gossip.core.links.merges import Merges
 from podwire.agents.gossip.core.links.policy import LinkPolicy
 from tests.support.networks.gossip_links import Neighborhood, graph_of
-from tests.support.networks.gossip_values import DEAD, LEFT, earlier_node, node
+from tests.support.networks.gossip_values import DEAD, LEFT, node
 
 
 def flooded_to(near: Neighborhood, sender: int, **options) -> list[int]:
@@ -30,9 +30,9 @@ def test_an_update_goes_to_the_neighbors_that_its_sender_has_no_good_link_to() -
     assert flooded_to(near, sender=3, also_to=5) == [5]
 
 
-def test_an_update_from_a_sender_without_a_report_goes_to_all_if_any_link_is_broken() -> None:
-    assert flooded_to(Neighborhood(4, earlier_node(2)), sender=2) == []
-    assert flooded_to(Neighborhood(4, earlier_node(2), node(3, down=[4])), sender=2) == [3, 4]
+def test_an_update_from_a_sender_that_is_no_node_goes_to_all_if_any_link_is_broken() -> None:
+    assert flooded_to(Neighborhood(4), sender=9) == []
+    assert flooded_to(Neighborhood(4, node(3, down=[4])), sender=9) == [2, 3, 4]
 
 
 def test_a_link_that_either_end_finds_lossy_gets_four_copies() -> None:
@@ -72,7 +72,6 @@ def test_flooding_replaces_gossip_only_if_it_reaches_every_member() -> None:
     assert suffices(broken, agent, agent._replace(state=DEAD))
     assert not suffices()
     assert not suffices(broken, agent)
-    assert not suffices(broken, earlier_node(4))
 
 
 def test_updates_are_held_until_a_neighbor_answers_the_sweep() -> None:
@@ -140,7 +139,7 @@ def test_a_full_mesh_sends_no_digests() -> None:
 
 def test_a_digest_goes_towards_the_lowest_reachable_node_and_to_one_more_neighbor() -> None:
     isolated = node(2, down=range(1, 10))
-    digests = digests_of(graph_of(9, earlier_node(1), isolated, node(3, down=[9]), own=9))
+    digests = digests_of(graph_of(9, node(1, DEAD), isolated, node(3, down=[9]), own=9))
     neighbors = {4, 5, 6}
     draws = {frozenset(digests.take_targets(neighbors, 0.0)) for _ in range(20)}
     assert draws == {frozenset([4, other]) for other in neighbors}

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.settings import GossipSettings
 from tests.generated.routing.changes import Flow
 from tests.generated.routing.graph import Graph, both_ways
 from tests.generated.routing.network import Network
@@ -32,11 +31,10 @@ def ring(size: int) -> set[Link]:
     return {*itertools.pairwise(range(size)), (0, size - 1)}
 
 
-def converged(links: set[Link], flow: Link, *, complete_detours: bool = True) -> Network:
+def converged(links: set[Link], flow: Link) -> Network:
     """Return a network that has only these links, and a steady flow."""
     size = 1 + max(map(max, links))
-    settings = GossipSettings(complete_detours=complete_detours)
-    network = Network(Graph(size), seed=1, settings=settings)
+    network = Network(Graph(size), seed=1)
     network.graph.cuts.update(both_ways(sorted(mesh(size) - links)))
     network.start_all()
     network.run_until(10)
@@ -140,14 +138,6 @@ def test_one_lossy_link_among_200_nodes_makes_only_a_relay_urgent(silent, advert
     near = Neighborhood(200, node(200, lossy=[1]))
     near.cut(silent)
     assert near.links.down_links() == advertised
-
-
-def test_an_earlier_replay_file_waits_for_the_suspicion() -> None:
-    network = converged(ring(4), (0, 2), complete_detours=False)
-    updates = network.link_updates
-    network.kill(1)
-    assert outage_s(network, 0, 2) > 1
-    assert network.link_updates == updates
 
 
 def test_a_relay_that_restarts_twice_does_not_make_its_link_flapping() -> None:

@@ -14,8 +14,8 @@ from tests.support.networks.gossip_values import (
     DEAD,
     LEFT,
     SUSPECT,
-    earlier_node,
     node,
+    node_without_report,
     record,
     report,
 )
@@ -23,15 +23,15 @@ from tests.support.networks.gossip_values import (
 
 def test_the_graph_depends_only_on_the_latest_record_of_each_member() -> None:
     impaired = node(2, SUSPECT, down=[3])
-    # The record, and whether it is live, failed, suspected, impaired, and of an earlier release.
+    # The record, and whether it is live, failed, suspected and impaired.
     cases = [
-        (node(2), (True, False, False, False, False)),
-        (impaired, (True, False, True, True, False)),
-        (earlier_node(2), (True, False, False, False, True)),
-        (node(2, DEAD, down=[3]), (False, True, False, False, False)),
-        (node(2, LEFT), (False,) * 5),
-        (record(2, meta=b"agent"), (False,) * 5),
-        (None, (False,) * 5),
+        (node(2), (True, False, False, False)),
+        (impaired, (True, False, True, True)),
+        (node_without_report(2), (True, False, False, False)),
+        (node(2, DEAD, down=[3]), (False, True, False, False)),
+        (node(2, LEFT), (False,) * 4),
+        (record(2, meta=b"agent"), (False,) * 4),
+        (None, (False,) * 4),
     ]
     for (first, was), (second, expected) in itertools.product(cases, repeat=2):
         graph = graph_of(1)
@@ -45,9 +45,7 @@ def test_the_graph_depends_only_on_the_latest_record_of_each_member() -> None:
             2 in graph.failed,
             graph.is_suspected(2),
             not graph.is_full_mesh,
-            2 in graph.of_earlier_release,
         )
-        assert graph.takes_part(2) == (second in (node(2), impaired))
 
 
 def test_a_node_that_moves_releases_its_address() -> None:
@@ -126,9 +124,8 @@ def test_an_avoided_relay_is_used_only_if_there_is_no_other() -> None:
         assert graph.next_hops == {4: relay}
 
 
-def test_a_node_of_an_earlier_release_cannot_dispute_that_a_link_is_down() -> None:
-    graph = graph_of(3, node(1, down=[3]), node(2, down=[3]), earlier_node(3))
-    assert (graph.cut_off, graph.last_resort_hops) == ({3}, {})
+def test_a_node_without_room_for_a_report_relays() -> None:
+    assert graph_of(3, node(1, down=[3]), node_without_report(2)).next_hops == {3: 2}
 
 
 def test_a_node_is_behind_slow_links_only_if_every_path_has_one() -> None:

@@ -14,7 +14,7 @@ from podwire.agents.gossip.core.links.paths import last_hops
 from podwire.agents.gossip.core.links.report import LinkProblem, parse_report
 from podwire.agents.gossip.core.links.sizes import SizeMonitor
 from tests.support.networks.gossip_links import Neighborhood
-from tests.support.networks.gossip_values import DEAD, earlier_node, node, report
+from tests.support.networks.gossip_values import DEAD, node, report
 
 TUNNEL = Route(target=2, via=2, family=4)
 
@@ -204,12 +204,6 @@ def test_a_test_ends_with_its_link_or_its_node() -> None:
         near.run(3)
         assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), True)
         assert (near.full_sized_at, near.sizes.get_timer()) == ([], math.inf)
-
-
-def test_a_node_that_answers_no_pings_in_the_tunnel_is_not_tested() -> None:
-    near = Neighborhood(3, earlier_node(2))
-    Traffic(near).run(3)
-    assert near.full_sized_at == []
 
 
 def test_a_black_hole_costs_as_much_as_loss_and_less_than_a_broken_tunnel() -> None:

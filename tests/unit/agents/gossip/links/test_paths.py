@@ -83,9 +83,3 @@ def test_packets_take_the_cheapest_path(
 @given(ONLY_CUTS | TIMED_REPORTS)
 def test_replies_take_the_same_relays(reports: dict[int, Report]) -> None:
     assert path(reports, 1, 6) == path(reports, 6, 1)[::-1]
-
-
-def test_a_node_that_never_relays_is_still_a_destination() -> None:
-    reports = {1: Report(down=frozenset({3})), 2: Report(), 3: Report()}
-    assert last_hops(1, reports) == {2: 1, 3: 2}
-    assert last_hops(1, reports, never_relays={2}) == {2: 1}

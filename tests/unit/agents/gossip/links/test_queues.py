@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import itertools
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 import pytest
 
 from podwire.agents.gossip.core.links.estimator import Cost
-from podwire.agents.gossip.core.links.policy import LinkPolicy
 from podwire.agents.gossip.core.links.queues import Load, Queue
 from tests.support.networks.gossip_links import Neighborhood
-from tests.support.networks.gossip_values import LAN
 
 STEP_S = 0.5
 EMPTY_MS, DETOUR_MS = 20, 40
@@ -195,20 +193,15 @@ def test_only_a_failure_with_a_full_queue_is_an_overflow(
     assert queue.applied_to(Cost(), uses_latency=False) == Cost(is_flapping=is_avoided)
 
 
-@pytest.mark.parametrize(("complete_detours", "cost_ms"), [(True, 20 + 512), (False, 20)])
-def test_a_drained_link_keeps_its_cost_except_in_earlier_replay_files(
-    complete_detours: bool, cost_ms: int
-) -> None:
+def test_a_drained_link_keeps_its_cost() -> None:
     near = Neighborhood()
     near.policy.measures_latency = True
-    settings = replace(LAN, complete_detours=complete_detours)
-    near.policy.holds_queues = LinkPolicy.of(settings).holds_queues
     for delay_s in (0.02, 0.3, 0.02, 0.3, 0.02):
         near.delays[2] = delay_s
         for _ in range(15):
             near.links.check(2, near.now)
             near.run(0.2)
-    assert near.links.costs()[2].round_trip_ms == cost_ms
+    assert near.links.costs()[2].round_trip_ms == 20 + 512
     near.run(15)
     assert near.links.costs()[2].round_trip_ms == 20
 

@@ -69,7 +69,7 @@ def test_a_malformed_report_counts_as_none(text: str) -> None:
     assert parse_report(emit_tags({"links": text})) is None
 
 
-def test_a_problem_of_a_later_release_is_skipped() -> None:
+def test_a_word_of_an_unknown_kind_is_skipped() -> None:
     report = parse_report(emit_tags({"links": "narrow:127.5.1.2/1 lossy:127.5.1.1/1"}))
     assert report == Report(lossy=frozenset({FIRST}))
 

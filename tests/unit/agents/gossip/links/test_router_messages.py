@@ -23,7 +23,6 @@ from tests.support.networks.gossip_values import (
     alive,
     deliver,
     drain,
-    earlier_node,
     events_of,
     fixed_random,
     node,
@@ -378,20 +377,6 @@ def test_swim_decides_whether_a_silent_link_is_advertised(is_alive, state, down)
     assert parse_report(own.member.own.meta) == report(down=down)
 
 
-def test_a_node_of_an_earlier_release_is_reached_through_a_relay_that_answers() -> None:
-    own = Node(3, earlier_node(2), earlier_node(3))
-    own.silent.add(3)
-    own.receive(Ping(7, "n1", requester="n3"))
-    own.run(0.8)
-    assert (own.member.next_hops, own.member.path_to("n3")) == ({"n3": "n2"}, ["n2"])
-    [request] = [messages[0] for _, _, messages in own.sent if type(messages[0]) is IndirectPing]
-    assert request == IndirectPing(request.seq, 3, PORT, "n3", False, 1, PORT, "n1")
-
-    own.answers_indirect_pings = False
-    own.run(3.1)
-    assert own.member.next_hops == {}
-
-
 def test_a_suspect_behind_a_slow_link_gets_ten_more_seconds() -> None:
     own = Node(3)
     own.learn(3, slow=[1, 2])
@@ -435,13 +420,9 @@ def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
     assert own.member.next_hops == {}
 
 
-@pytest.mark.parametrize(
-    ("received", "complete_detours", "expected"), [(0, True, [2]), (5, True, []), (0, False, [])]
-)
-def test_missing_responses_cause_a_full_sized_ping_except_in_older_replays(
-    received: int, complete_detours: bool, expected: list[int]
-) -> None:
-    own = Node(complete_detours=complete_detours)
+@pytest.mark.parametrize(("received", "expected"), [(0, [2]), (5, [])])
+def test_missing_responses_cause_a_full_sized_ping(received: int, expected: list[int]) -> None:
+    own = Node()
     own.member.observe_traffic({"n2": (5, received)}, now=own.now)
     own.run(5)
     padded = [(each.via, messages[0]) for _, each, messages in own.sent if each.is_full_sized]

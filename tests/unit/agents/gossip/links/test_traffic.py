@@ -70,8 +70,8 @@ def test_counters_are_read_about_once_for_each_packet(packets: int, pause_s: flo
     assert pace.next_pause_s({1: 1 + packets, 2: 2, 3: 1}, 0.2) == pause_s
 
 
-@pytest.mark.parametrize(("hurries_detours", "pause_s"), [(True, 0.05), (False, 0.1)])
-def test_a_node_with_relays_reads_twice_for_each_packet(hurries_detours, pause_s) -> None:
-    pace = ReadingPace(hurries_detours=hurries_detours)
-    pace.next_pause_s({1: 1}, 0.0, has_relays=True)
-    assert pace.next_pause_s({1: 3}, 0.2, has_relays=True) == pause_s
+@pytest.mark.parametrize(("has_relays", "pause_s"), [(True, 0.05), (False, 0.1)])
+def test_a_node_with_relays_reads_twice_for_each_packet(has_relays, pause_s) -> None:
+    pace = ReadingPace()
+    pace.next_pause_s({1: 1}, 0.0, has_relays=has_relays)
+    assert pace.next_pause_s({1: 3}, 0.2, has_relays=has_relays) == pause_s

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.gossip.core.links.link import Route
 from tests.support.networks.gossip_links import Neighborhood
-from tests.support.networks.gossip_values import DEAD, SUSPECT, drain, earlier_node, node, record
+from tests.support.networks.gossip_values import DEAD, SUSPECT, drain, node, record
 
 TUNNEL = Route(target=2, via=2, family=4)
 RELAYED = Route(target=3, via=2, family=4)
@@ -100,13 +100,12 @@ def test_a_tunnel_is_not_blamed_for_a_silent_link_or_a_missing_tunnel_address() 
         assert verdicts(near) == (set(), set())
 
 
-def test_only_the_link_is_tested_if_it_is_down_or_leads_to_an_earlier_release() -> None:
-    near = Neighborhood(5, earlier_node(2))
+def test_only_the_link_is_tested_if_it_is_down() -> None:
+    near = Neighborhood(5)
     near.links.down.add(4)
-    for neighbor in (2, 4):
-        near.tunnels.neighbor_is_silent(neighbor, 4, 0.0)
+    near.tunnels.neighbor_is_silent(4, 4, 0.0)
     near.run(0)
-    assert routes(near) == [Route(2), Route(4)]
+    assert routes(near) == [Route(4)]
 
 
 def with_blocked_tunnel_on_lossy_link() -> Neighborhood:
