@@ -35,6 +35,7 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.base.text.printable import printable
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.host.control.interconnect import InterconnectClient, lost_text
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.kube.apimachinery.times import human_duration
@@ -52,8 +53,6 @@ if TYPE_CHECKING:
 
 # The Service of cluster DNS, unless a user's took its place.
 DNS_SERVICE: Final = "kube-system/kube-dns"
-# Columns of a table that is written to a pipe or a file: no row is cut.
-WIDE: Final = 400
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -214,18 +213,13 @@ def _component(components: list[ComponentStatus], name: str) -> ComponentStatus:
 
 
 def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> None:
-    from rich.console import Console
-    from rich.table import Table
-
-    table = Table(box=None, pad_edge=False, header_style="bold")
     topology = Topology.from_json(status["topology"])
     zone = ["ZONE"] if any(machine.zone for machine in topology.machines) else []
     rack = ["RACK"] if any(machine.rack for machine in topology.machines) else []
     host = ["MACHINE"] if "machine" in status else []
     process = ("PID", "READY", "RESTARTS", "LAST EXIT")
     ipv6 = ["IPV6"] if any("ip6" in entry for entry in components) else []
-    for column in ("COMPONENT", "IP", *ipv6, *zone, *rack, *host, "UNDERLAY", *process):
-        table.add_column(column, no_wrap=True)
+    rows = [["COMPONENT", "IP", *ipv6, *zone, *rack, *host, "UNDERLAY", *process]]
     for entry in components:
         if "pid" in entry:
             cells = [
@@ -241,11 +235,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         cells = [*(entry.get("rack") or "-" for _ in rack), *cells]
         cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), *cells]
         cells = [*(entry.get("ip6") or "-" for _ in ipv6), *cells]
-        table.add_row(entry["name"], entry.get("ip") or "-", *(printable(str(c)) for c in cells))
-    width = None if sys.stdout.isatty() else WIDE
-    # No markup: text of the processes may contain brackets.
-    console = Console(width=width, markup=False, highlight=False, emoji=False)
-    console.print(table)
+        rows.append([entry["name"], entry.get("ip") or "-", *(printable(str(c)) for c in cells)])
+    print(*aligned(rows, gap=2), sep="\n")
     faults = lost_machines(status)
     machines = status.get("machines", ())
     faults += [f"machine {each['name']}: {each['problem']}" for each in machines if each["problem"]]

@@ -29,9 +29,9 @@ def test_only_the_tested_minor_version_is_allowed(name: str) -> None:
     [
         ("from google.protobuf.internal import containers", True),
         ("from yaml import _yaml", True),
-        ("import rich._cell_widths", True),
+        ("import jwt._private", True),
         ("from aiohttp.web_app import _cached_build_middleware", False),
-        ("from rich.table import Table", False),
+        ("from jwt.algorithms import RSAAlgorithm", False),
     ],
 )
 def test_a_private_import_needs_such_a_limit(statement: str, is_reported: bool) -> None:
