@@ -69,17 +69,7 @@ async def attachable_status(name: str) -> ClusterStatus:
             f"cannot attach to cluster {name!r}: it is not running (running in {home()}: "
             f"{running}); start it first, or check the name and PODWIRE_HOME"
         )
-    status = await fetch_status(name)
-    for machine in status.get("machines", ()):
-        from podwire.cluster.multihost.link.protocol import version
-
-        # The supervisors of releases before 0.5.0 would pass faults on without their owners.
-        if machine["release"] != version() and not machine["lost"]:
-            raise UsageError(
-                f"cannot attach to cluster {name!r}: machine {machine['name']} runs Podwire "
-                f"{machine['release']}; restart it with {version()}"
-            )
-    return status
+    return await fetch_status(name)
 
 
 class Attached(RealTime):
