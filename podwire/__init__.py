@@ -70,6 +70,7 @@ if TYPE_CHECKING:
         Topology,
     )
     from podwire.emulator.net.wire.messages import ProtocolMessage
+    from podwire.testing.captured_packet import CapturedPacket
     from podwire.testing.cluster import Cluster
     from podwire.testing.history.operations import Operation
     from podwire.testing.history.recorder import History
@@ -78,7 +79,7 @@ if TYPE_CHECKING:
     from podwire.testing.labels import sometimes
     from podwire.testing.node import Node
     from podwire.testing.objects import Manifest
-    from podwire.testing.observed import CapturedPacket, Completed, Hop, Trace
+    from podwire.testing.observed import Completed, Hop, Trace
     from podwire.testing.run import run
     from podwire.testing.schedule import Timetable
     from podwire.testing.search.record import Chaos
@@ -208,7 +209,8 @@ _SOURCES = {
     "testing.labels": "sometimes",
     "testing.node": "Node",
     "testing.objects": "Manifest",
-    "testing.observed": "CapturedPacket Completed Hop Trace",
+    "testing.captured_packet": "CapturedPacket",
+    "testing.observed": "Completed Hop Trace",
     "testing.run": "run",
     "testing.schedule": "Timetable",
     "testing.instances.instance": "current_pod",

@@ -56,7 +56,7 @@ RESULTS: Final = (
     podwire.FlowResult,
     podwire.ReachFinding,
     podwire.PolicyChange,
-    observed.CapturedPacket,
+    podwire.CapturedPacket,
     podwire.ProtocolMessage,
     sync.Response,
     topology.Topology,

@@ -9,9 +9,6 @@ from podwire import features
 from podwire.cluster.client.trace_text import heading
 from podwire.emulator.base.truth_tests import warn_of_truth_test
 
-# Releases documented the class in this module.
-from podwire.testing.captured_packet import CapturedPacket as CapturedPacket
-
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
