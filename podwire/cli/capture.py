@@ -197,7 +197,7 @@ async def _capture(
                             file=sys.stderr,
                         )
                 packets += item["packets"]
-                dropped, gone = item["dropped"], item.get("gone", False)
+                dropped, gone = item["dropped"], item["gone"]
     except asyncio.CancelledError:
         if not stopped:
             raise

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.cli.components.foreground import check_ip
 from podwire.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.cluster.client.status import status_if_responding
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.sockets.health import health_server
 from podwire.emulator.net.addr import MAX_PORT, is_port
@@ -153,13 +155,20 @@ async def _offer_until_deleted(
 
 async def _cluster_started(args: argparse.Namespace) -> None:
     """Return when the cluster responds; raises UsageError if it does not exist."""
-    is_reported = False
-    while not await _responds(args):
+    reported = ""
+    while True:
+        try:
+            if await status_if_responding(args.name):
+                return
+            waiting = f"waiting for cluster {args.name!r} to start"
+        except OtherVersionError as error:
+            # Compose may be about to replace the other containers.
+            waiting = f"waiting: {error}"
         if not _exists(args.name):
             await fetch_status(args)  # raises the error that says how to start one
-        if not is_reported:
-            _report(f"waiting for cluster {args.name!r} to start")
-            is_reported = True
+        if waiting != reported:
+            _report(waiting)
+            reported = waiting
         await asyncio.sleep(POLL_S)
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import importlib.metadata
 from typing import TYPE_CHECKING
+
+from podwire.emulator.base.version import VERSION
 
 if TYPE_CHECKING:
     import argparse
@@ -14,9 +15,5 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    try:
-        version = importlib.metadata.version("podwire")
-    except importlib.metadata.PackageNotFoundError:
-        version = "(a checkout that is not installed)"
-    print(f"podwire {version}")
+    print(f"podwire {VERSION}")
     return 0

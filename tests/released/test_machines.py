@@ -1,4 +1,4 @@
-"""Clusters on many machines resume after an upgrade, and can be upgraded machine by machine."""
+"""Clusters on many machines resume after an upgrade, and reject machines of another version."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from podwire.cluster.multihost.link.protocol import version
 from podwire.cluster.state.roster_file import read_roster
+from podwire.emulator.base.version import VERSION
 from tests.released.checkout import THIS, Checkout, export, unpack
 from tests.released.json_fields import json_fields
 from tests.released.kube_objects import lacks, objects
 from tests.released.machines import install, join, start_web, until_web_responds, versions
 from tests.released.test_cluster_homes import CHANGING
-from tests.support.harness import wait_for
+from tests.support.harness import Done, wait_for
 from tests.support.machines import Hosts
 
 pytestmark = pytest.mark.e2e
 
 STORED = sorted(Path(__file__).parent.glob("machines-*"))
-# The oldest release with today's protocol, and the version that it reports.
-OLD_COMMIT, OLD_VERSION = "e2a90e0b6b82309edeef29f99a20f1c0691a906b", "0.2.0"
+# The first and the last release whose machines had a protocol number in place of the version.
+RELEASES = {"0.2.0": "e2a90e0b", "0.7.0": "7a8b8012"}
 
 
 @pytest.mark.parametrize("folder", STORED, ids=lambda path: path.name)
@@ -32,6 +32,8 @@ def test_a_stored_roster_is_read_completely(folder: Path, machine: str, tmp_path
     assert roster is not None
     assert [*roster.by_node] == ["node-0", "node-1"]
     stored = json.loads((tmp_path / "podwire/roster.json").read_text())
+    for node in (node for member in stored["members"] for node in member["nodes"]):
+        node |= {"ip6": node.get("ip6", ""), "gateway6": node.get("gateway6", "")}
     assert json.loads(json.dumps(roster.to_json())) == stored
 
 
@@ -46,7 +48,7 @@ def test_stored_machines_resume_without_joining_again(folder: Path) -> None:
         before = json.loads((folder / "objects.json").read_text())
         before = {place: each for place, each in before.items() if not place.startswith(CHANGING)}
         assert [*lacks(objects(lambda *argv: b.kubectl(*argv).out), before)] == []
-        assert versions(a) == versions(b) == {"a": version(), "b": version()}
+        assert versions(a) == versions(b) == {"a": VERSION, "b": VERSION}
         listed = json.loads((folder / "machines.json").read_text())
 
         def missing() -> set[str]:
@@ -56,39 +58,40 @@ def test_stored_machines_resume_without_joining_again(folder: Path) -> None:
         wait_for("the list of machines has all fields", lambda: not missing())
 
 
-def test_a_cluster_of_the_oldest_compatible_release_is_upgraded_in_steps(tmp_path: Path) -> None:
-    old, new = Checkout(export(OLD_COMMIT), tmp_path), Checkout(THIS, tmp_path)
+@pytest.mark.thorough("0.2.0")
+@pytest.mark.parametrize("release", RELEASES)
+def test_machines_of_two_versions_reject_each_other_until_all_are_restarted(
+    release: str, tmp_path: Path
+) -> None:
+    old, new = Checkout(export(RELEASES[release]), tmp_path), Checkout(THIS, tmp_path)
+
+    def assert_rejected(done: Done) -> None:
+        assert done.code == 2, done.err
+        assert release in done.err
+        assert VERSION in done.err
+
     with Hosts() as hosts:
         a, b, c = hosts.add("a"), hosts.add("b"), hosts.add("c")
+        joining = ("machines", "join", a.ip, "--detach")
         for host, checkout in ((a, old), (b, old), (c, new)):
             install(host, checkout)
         a.podwire("up", "--nodes", "0", "--listen", a.ip, "--detach")
         join(b, a)
         start_web(b, "node-0")
+        assert_rejected(c.podwire(*joining, check=False))
 
-        # A new machine joins the old cluster, and links to both old machines.
-        join(c, a)
-        until_web_responds(b, "node-1")
-        assert versions(c) == {"a": OLD_VERSION, "b": OLD_VERSION, "c": version()}
-        for fault in (("cut", "node-0", "node-1"), ("hang", "node-0")):
-            c.podwire(*fault)
-            c.podwire("heal")
-
-        # The first machine is upgraded while the others run.
+        for host in (a, b):
+            install(host, new)
+            status = host.podwire("status")
+            assert "node-0" in status.out
+            assert "stop all of its machines" in status.err
+        b.podwire("stop")
+        assert_rejected(b.podwire("start", check=False))
         a.podwire("stop")
-        install(a, new)
-        a.podwire("start")
-        upgraded = {"a": version(), "b": OLD_VERSION, "c": version()}
-        wait_for("both machines have reconnected", lambda: versions(a) == versions(c) == upgraded)
-        until_web_responds(b, "node-1")
+        for host in (a, b):
+            host.podwire("start")
+        until_web_responds(b, "node-0")
+        wait_for("both are listed", lambda: versions(a) == {"a": VERSION, "b": VERSION})
 
-        # An old machine joins the new cluster, with an empty disk.
-        b.kill()
-        b.boot(keep_disk=False)
-        join(b, a)
-        until_web_responds(c, "node-1")
-        b.podwire("cut", "node-0", "node-1")
-        trace = c.podwire("trace", "--timeout", "0.5", "node-1", "node-0", check=False)
-        assert trace.code == 1, trace.out + trace.err
-        c.podwire("heal")
-        b.podwire("trace", "node-0", "node-1")
+        install(c, old)
+        assert_rejected(c.podwire(*joining, check=False))

@@ -1,11 +1,12 @@
 """The control protocol: length-prefixed msgpack frames over a ``ControlTransport``.
 
-A frame is a 4-byte big-endian length followed by a msgpack map.  A request is ``{"id", "method",
+A frame is a 4-byte big-endian length followed by a msgpack map.  A request is ``{"id", "call",
 "params"}``; a response is ``{"id", "result"}`` or ``{"id", "error"}`` (with ``"usage": True`` for
 invalid input).  A stream sends any number of ``{"id", "item"}`` before ``{"id", "result": None}``,
 and stops early when the caller sends ``{"id", "cancel": True}`` or disconnects.  ``{"id", "feed":
 value}`` goes to the running handler's ``Call.feed`` queue (the stdin of an exec).  Some methods
-take over the connection and continue in another protocol.
+take over the connection and continue in another protocol.  Both ends must have the same version:
+see ``base/control_frames.py``.
 """
 
 from __future__ import annotations
@@ -19,7 +20,16 @@ from typing import TYPE_CHECKING, Any
 import msgpack
 
 from podwire.emulator.base import task_order
-from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame, too_long
+from podwire.emulator.base.control_frames import (
+    MAX_FRAME_BYTES,
+    any_version_request,
+    check_version,
+    frame,
+    method_of,
+    request,
+    too_long,
+    version_rejection,
+)
 from podwire.emulator.base.errors import PeerError, PodwireError, UsageError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 
@@ -143,21 +153,26 @@ class ControlServer:
         running: dict[int, tuple[asyncio.Task[None], Call]] = {}
         # A request that waited while the process was suspended still starts.
         cancel_soon = asyncio.get_running_loop().call_soon
+        client_version = None
         try:
             async with asyncio.TaskGroup() as group:
                 while (message := await _read_frame(reader)) is not None:
                     number = message["id"]
+                    client_version = client_version or message.get("version")
                     if message.get("cancel"):
                         if number in running:
                             cancel_soon(running.pop(number)[0].cancel)
                     elif "feed" in message:
                         if number in running:
                             _feed_call(running[number][1], message["feed"])
+                    elif (method := method_of(message, client_version)) is None:
+                        writer.write(frame(version_rejection(number)))
+                        await writer.drain()
                     else:
                         params = message.get("params") or {}
                         if not isinstance(params, dict):
                             raise PeerError("control frame's params are not a map")
-                        call = Call(str(message.get("method", "")), params)
+                        call = Call(method, params)
                         if take_over := self._taking_over.get(call.method):
                             await take_over(call, reader, writer)
                             break
@@ -209,9 +224,14 @@ class ControlClient:
     """One connection to a control server; calls may overlap.
 
     Use it through ``NodeClient`` or ``SupervisorClient``, which have a typed method for each call.
+    Calls raise OtherVersionError if the server has another version.  With ``any_version`` they do
+    not, but can be only those of ``ANY_VERSION_METHODS``.
     """
 
-    def __init__(self, address: str, transport: Connector = UNIX_SOCKETS) -> None:
+    def __init__(
+        self, address: str, transport: Connector = UNIX_SOCKETS, *, any_version: bool = False
+    ) -> None:
+        self._request = any_version_request if any_version else request
         self._address = address
         self._transport = transport
         self._writer: asyncio.StreamWriter | None = None
@@ -256,13 +276,14 @@ class ControlClient:
     def _open(
         self, method: str, params: Mapping[str, Any]
     ) -> tuple[int, asyncio.Queue[dict[str, Any] | None]]:
-        self._next += 1
         queue: asyncio.Queue[dict[str, Any] | None] = asyncio.Queue()
         if self._reader_task is not None and self._reader_task.done():
             queue.put_nowait(self._last)
-        # None selects the server's default, also in releases that have no such parameter.
+        # None selects the server's default.
         given = {name: value for name, value in params.items() if value is not None}
-        self._send({"id": self._next, "method": method, "params": given})
+        self._send(self._request(self._next + 1, method, given))
+        # Only now: after a first request that was too long to send, the next one has the version.
+        self._next += 1
         self._waiting[self._next] = queue
         return self._next, queue
 
@@ -324,6 +345,7 @@ def _result_of(message: dict[str, Any] | None, method: str) -> Any:
     if message is None:
         raise DisconnectedError(f"{method}: the process disconnected before it responded")
     if "error" in message:
+        check_version(message)
         if message.get("usage"):
             raise UsageError(str(message["error"]))
         raise ControlError(str(message["error"]))

@@ -20,6 +20,7 @@ from podwire.cli.components.cluster_options import (
 )
 from podwire.cli.components.etcd_access import PASSWORD_VARIABLE
 from podwire.cli.lifecycle.up import read_file
+from podwire.cluster.client.other_version import with_remedy
 from podwire.cluster.client.status import RESPONSE_TIMEOUT_S
 from podwire.cluster.spec.cluster_file import parse_cluster_file, stated_text
 from podwire.cluster.spec.shared_settings import (
@@ -27,8 +28,10 @@ from podwire.cluster.spec.shared_settings import (
     SharedSettings,
     differing_network_fields,
 )
+from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.home import cluster_directory
 from podwire.cluster.state.settings_file import last_settings, read_settings
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.host.control.client import ServerClient
@@ -141,15 +144,12 @@ class Adoption:
 
     async def _refresh(self) -> str:
         """Adopt the current settings; describe how the node's own contradict them, if they do."""
-        running = await self._running_network()
-        self._is_confirmed = running is not None
+        self._is_confirmed = await self._is_plane_running()
         if (read := read_settings(self._directory)) != self._last_read:
             self._last_read, self._stored = read, self._with_text(read)
             self.settings = self._adopted()
             self.plan = replace(self._plan(), sockets=self.plan.sockets)
-        # The control planes of releases before 0.5.0 store no settings.
-        plane = self._stored or running
-        return "" if plane is None else self.settings.contradiction(plane)
+        return "" if self._stored is None else self.settings.contradiction(self._stored)
 
     def _with_text(self, stored: SharedSettings | None) -> SharedSettings | None:
         """Add the text of the control plane's cluster file, if only its path was stored."""
@@ -196,19 +196,19 @@ class Adoption:
             )
         return plan
 
-    async def _running_network(self) -> SharedSettings | None:
-        """Return the network that the control plane reports; None if it does not respond."""
+    async def _is_plane_running(self) -> bool:
+        """Return whether the control plane responds; raises if it has another version."""
         try:
             async with (
                 asyncio.timeout(RESPONSE_TIMEOUT_S),
                 ServerClient(self.plan.socket("controlplane")) as client,
             ):
-                status = await client.status()
+                await client.status()
+        except OtherVersionError as error:
+            raise with_remedy(error, ClusterDirectory(self._name)) from None
         except (PodwireError, TimeoutError):
-            return None
-        return SharedSettings(
-            network=str(status.get("network")), ip_family=str(status.get("ip_family", "ipv4"))
-        )
+            return False
+        return True
 
     async def _wait_for_credentials(self, timeout_s: float, log: logging.Logger) -> None:
         """Wait for the kubeconfig, which the control plane writes last."""

@@ -104,7 +104,7 @@ def is_stored_file(path: str | None, plane: SharedSettings) -> bool:
 def _shared_topology(fields: dict[str, Any] | None) -> dict[str, Any] | None:
     """Print the warning about unused measurements, and remove it from the topology's text.
 
-    Components compare these texts, also with those from before 0.7.0, which have no such comment.
+    Components compare these texts, also with those that releases before 0.7.0 stored without it.
     """
     if fields is None or not isinstance(fields.get("text"), str):
         return fields

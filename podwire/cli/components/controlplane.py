@@ -18,6 +18,7 @@ from podwire.cli.components.foreground import (
 )
 from podwire.cli.components.recorder import wait_for_network
 from podwire.cli.components.resumption import Resumption
+from podwire.cluster.client.status import reject_other_version
 from podwire.cluster.spec.free_ports import choose_ports
 from podwire.cluster.spec.resumed_settings import lock_label
 from podwire.cluster.state.directory import ClusterDirectory
@@ -57,6 +58,9 @@ def run(args: argparse.Namespace) -> int:
     plan = resumption.plan
     listen_host = bind or plan.api_host
     has_others = ClusterDirectory(plan.spec.name).is_running()
+    # Compose replaces the containers of the nodes after that of the control plane.
+    if "PODWIRE_COMPOSE_SERVICE" not in os.environ:
+        reject_other_version(plan.spec.name)
     with join_cluster(plan, "controlplane", listen_host, plan.api_host) as (plan, directory):
         config = None
         if not resumption.depends_on_etcd:

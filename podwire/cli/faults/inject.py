@@ -143,12 +143,10 @@ async def _impair_link(args: argparse.Namespace, kind: FaultKind, cluster: Runni
 def _warn_about_transit(fault: LinkFault, status: ClusterStatus) -> None:
     """A fault between routers that are not neighbors leaves the traffic through them alone."""
     near, far = ({each.name for each in side} for side in (fault.near, fault.far))
-    routers = {each["name"] for each in status.get("routers", ())}
+    routers = {each["name"] for each in status["routers"]}
     if not far or fault.involves_pods or not near | far <= routers:
         return
-    if not any(
-        near & {*each["ends"]} and far & {*each["ends"]} for each in status.get("links", ())
-    ):
+    if not any(near & {*each["ends"]} and far & {*each["ends"]} for each in status["links"]):
         print(
             "podwire: warning: these routers share no link, so the packets that they forward are "
             "not affected; name two neighbors, or two racks",

@@ -24,6 +24,7 @@ from podwire.cli.kind.images import (
 )
 from podwire.cli.kind.logs import export_logs
 from podwire.cli.kind.ownership import kind_clusters
+from podwire.cluster.client.status import reject_other_version
 from podwire.cluster.spec.kind_config.validation import DEFAULT_NAME
 from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.state.home import cluster_directory
@@ -367,6 +368,7 @@ def _add_load(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) 
 
 def _destination(args: argparse.Namespace) -> Destination:
     """The cluster and the nodes that get the images."""
+    reject_other_version(args.name)
     directory, known = _directory(args), set(clusters.nodes_of(args.name))
     wanted = {name for each in args.nodes or () for name in each.split(",") if name}
     if unknown := wanted - known:

@@ -1,7 +1,7 @@
 """Recognizes kubeconfigs, and the entries in them that Podwire wrote.
 
 Real kind uses the same entry names, so only the credentials tell the two apart.  They also identify
-the entries of releases before 0.3.0 and of clusters that no longer exist.
+the entries that releases before 0.3.0 stored, and those of clusters that no longer exist.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ def destination(cluster: Path, nodes: Sequence[str] = ()) -> Destination:
         return Destination(obstacle=obstacle)
     record = read_record(cluster)
     if record is None or (spec := record.request.spec()).image_source != "kind":
-        if nodes:  # a cluster from before 0.3.0
+        if nodes:  # the stored records of releases before 0.3.0 have no source of images
             warn(
                 "--nodes: not emulated in a cluster of an earlier version: all nodes get the images"
             )

@@ -29,7 +29,7 @@ async def add_bgp_sessions(nodes: Iterable[ComponentStatus]) -> None:
 
 
 async def _add(node: ComponentStatus) -> None:
-    # A node of an earlier release does not have the method.
+    # The node may have stopped since its health check.
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S), NodeClient(node["control"]) as client:
             sessions = await client.sessions()

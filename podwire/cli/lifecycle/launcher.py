@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from podwire.cli.lifecycle.background import STDERR, abort_start, run_detached
 from podwire.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.cli.lifecycle.progress import Progress
+from podwire.cluster.client.status import reject_other_version
 from podwire.cluster.spec.kind_origin import takeover_notice
 from podwire.cluster.spec.plan import describe_range
 from podwire.cluster.spec.real_control_plane import check_service_ranges
@@ -131,6 +132,7 @@ def run_cluster(
     foreground, ``after_up`` is called when the cluster is up; it must not block.  Otherwise,
     ``after_detach`` is called then, while signals are still recorded.
     """
+    reject_other_version(spec.name)
     lifetime = begin(args)
     check_size(spec)
     _check_programs(spec)

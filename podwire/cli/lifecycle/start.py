@@ -10,6 +10,7 @@ from podwire.agents.networks import NetworkFile
 from podwire.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.cli.lifecycle.up import add_flag
 from podwire.cli.running_cluster import add_name_option
+from podwire.cluster.client.status import reject_other_version
 from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.spec.real_control_plane import absolute_directory
 from podwire.cluster.state.contents import SWITCHES
@@ -42,6 +43,7 @@ def run(args: argparse.Namespace) -> int:
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
     if directory.is_running():
+        reject_other_version(args.name)
         if args.kubernetes is not None or args.images is not None:
             flag = "--images" if args.kubernetes is None else "--kubernetes"
             raise UsageError(

@@ -11,6 +11,7 @@ from podwire.cluster.client.edits import FILES_FIELD
 from podwire.cluster.client.outages import ended, outage_of, refusing_etcd
 from podwire.cluster.state.start_records import RecordFiles
 from podwire.cluster.state.switches import ask, etcd_switches, find_etcd_switch
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.supervisor_messages import has_exited
@@ -50,8 +51,6 @@ async def probe(name: str, switch: Path, control: Path | None, timeout_s: float)
     if outage is None or outage["state"] != "frozen":
         response = await _request(switch, control, timeout_s)
         seen = files.observe()
-        if seen and not seen.is_alive and response:
-            seen = None  # a release before 0.5.0 runs the component now
         outage = outage_of(name, seen) if seen else None
 
     entry: dict[str, Any] = {"name": name, **_DEFAULTS}
@@ -73,7 +72,7 @@ async def probe(name: str, switch: Path, control: Path | None, timeout_s: float)
 
 
 def _outage_without_record(name: str, switch: Path) -> Outage | None:
-    """Return the outage of a component of a release before 0.5.0, from what it has left behind."""
+    """Return the outage from a stored switch; releases before 0.5.0 stored no record beside it."""
     if not switch.exists():
         return None
     return ended(name, "stopped" if switch.is_file() else "killed", None)
@@ -93,6 +92,8 @@ async def _request(switch: Path, control: Path | None, timeout_s: float) -> dict
                 return {**(state or {}), **await client.status()}
     except TimeoutError:
         return {"responding": False}
+    except OtherVersionError:
+        raise
     except (PodwireError, OSError):
         return state
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.program_annotations import OUTSIDE_PROGRAM
@@ -82,7 +83,7 @@ class ContainerFollower:
             await self._has_unsent.wait()
 
     async def run(self) -> None:
-        """Follow until the pod is deleted; raises OutdatedNodeError or ``on_state``'s error."""
+        """Follow until the pod is deleted; raises OtherVersionError or ``on_state``'s error."""
         async with contextlib.aclosing(self._reports()) as reports:
             async for report in reports:
                 before = self._report
@@ -90,8 +91,7 @@ class ContainerFollower:
                     await self._change({"state": "exited", "container": ""})
                 if "account" in report:
                     self.variables, self.account = report.pop("variables"), report.pop("account")
-                    # Nodes before 0.7.0 omit this field.
-                    self.resolver_files = report.pop("resolver_files", {})
+                    self.resolver_files = report.pop("resolver_files")
                 await self._change(report)
                 self._has_existed |= bool(report["container"])
                 self._unsent["acknowledged"] = {"acknowledged": report}
@@ -117,7 +117,8 @@ class ContainerFollower:
                     async for report in reports:
                         yield report
                 return
+            except OtherVersionError:
+                raise
             except (PodwireError, OSError):
-                pass
-            yield {"state": "exited", "container": ""}
+                yield {"state": "exited", "container": ""}
             await asyncio.sleep(RETRY_S)

@@ -17,8 +17,7 @@ if TYPE_CHECKING:
     from podwire.cluster.state.start_records import StartRecord
     from podwire.emulator.host.control.supervisor_messages import Edit
 
-# Maps each path to its ``Edit``, or to None.  Components before 0.7.0 omit this field, and the
-# signal would end them.
+# Maps each path to its ``Edit``, or to None.
 FILES_FIELD: Final = "files"
 # A component that receives it executes its command line again.
 RESTART_SIGNAL: Final = "USR1"

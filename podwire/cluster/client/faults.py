@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.cluster.client.status import (
     HANGING_AFTER_S,
     check_api_server,
-    fetch_status,
     machines_of,
     outage_error,
+    status_if_responding,
     supervisor_of,
 )
 from podwire.cluster.faults.injector import Injector
@@ -92,8 +92,7 @@ class _Separate:
         await asyncio.gather(*(self._ask(name, heal=True) for name in names))
         while True:
             # No component responds while all of them restart.
-            with contextlib.suppress(UsageError):
-                status = await fetch_status(self._status["name"])
+            if status := await status_if_responding(self._status["name"]):
                 entries = (status["etcd"], status["controlplane"], *machines_of(status))
                 ready = {each["name"] for each in entries if each.get("ready") or each.get("fault")}
                 if ready >= {*names} or (failed_servers(status) and ready >= {"etcd"} & {*names}):

@@ -45,7 +45,7 @@ def outage_of(name: str, seen: Observation) -> Outage | None:
 
 
 def ended(name: str, state: OutageState, launch: Terminal | Container | None) -> Outage:
-    """Return the outage of a component without a process; before 0.5.0, none had a ``launch``."""
+    """Return the outage of a component without a process; ``launch`` is None without a record."""
     problem = _ENDINGS[state]
     if isinstance(launch, Terminal) and launch.demo:
         return _ended_in_demo(name, state, launch)

@@ -19,7 +19,12 @@ from podwire.cluster.state.contents import ROSTER
 from podwire.cluster.state.home import cluster_directory
 from podwire.cluster.state.sockets import socket_directory
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.base.control_frames import frame, request_frame
+from podwire.emulator.base.control_frames import (
+    OtherVersionError,
+    check_version,
+    frame,
+    request_frame,
+)
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux.program import Joined
@@ -47,8 +52,6 @@ class Connection:
         """``keeps`` is the UID of the pod, if the caller runs the program of its container."""
         self.path = path
         self.node = path.name.removesuffix(CONTROL_SUFFIX)
-        # Whether the node has accepted ``keeps``.
-        self.is_keeper = False
         self._sending = threading.Lock()
         self._socket = socket.socket(socket.AF_UNIX)
         request = {"pod": pod, "owns": owns, "keeps": keeps}
@@ -207,8 +210,10 @@ def _request(
                 connection = asked.pop(descriptor)
                 try:
                     found = joined_by(connection)
-                except PodwireError:
+                except PodwireError as error:
                     connection.close()
+                    if isinstance(error, OtherVersionError):
+                        _status(cluster)  # raises it with the way to restart the cluster
                     raise
                 if found is not None:
                     return connection, found
@@ -229,13 +234,13 @@ def joined_by(connection: Connection) -> Joined | None:
     if response is None or response.get("missing"):
         return None
     if "error" in response:
+        check_version(response)
         kind = UsageError if response.get("usage") else PodwireError
         advice = f"; run '{suggest('heal')}' first" if response.get("heal") else ""
         raise kind(response["error"] + advice)
     user, network = descriptors
     for each in descriptors:
         os.set_inheritable(each, False)
-    connection.is_keeper = bool(response.get("keeps"))
     if warning := response.get("warning"):
         print(f"podwire: warning: {warning}", file=sys.stderr)
     administers = bool(response.get("administers"))

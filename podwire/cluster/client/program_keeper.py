@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.cluster.client.pod_namespace import Connection, join_pod, joined_by
 from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
-from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux import calls, freezer
 from podwire.emulator.host.linux.program import (
@@ -109,11 +108,6 @@ class Keeper:
 
     def run(self) -> int:
         """Return the exit code of the program's last run."""
-        if not self._connection.is_keeper:
-            raise PodwireError(
-                f"cluster {self._pod.cluster!r} was started by an earlier release; "
-                + how_to_restart()
-            )
         handled = (*TERMINAL_SIGNALS, *FORWARDED, signal.SIGCHLD, signal.SIGWINCH)
         before = {number: signal.getsignal(number) for number in handled}
         for number, handler in before.items():

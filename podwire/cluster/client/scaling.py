@@ -134,7 +134,7 @@ async def remove_nodes(
                 f"{name} is a client, not a node; to change the number of clients, run "
                 f"'{suggest('stop')}', then repeat your 'podwire up' command with another --clients"
             )
-        if any(router["name"] == name for router in status.get("routers", ())):
+        if any(router["name"] == name for router in status["routers"]):
             raise UsageError(
                 f"{name} is a router, not a node; '{suggest('poweroff', name)}' turns it off"
             )

@@ -8,9 +8,9 @@ import os
 import signal
 from typing import TYPE_CHECKING, Final
 
+from podwire.cluster.client.other_version import request_shutdown
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.watched_process import WatchedProcess, is_suspended
 
 if TYPE_CHECKING:
@@ -29,11 +29,8 @@ STUCK_AFTER_S: Final = 3.0
 async def begin_to_stop(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     """Request the shutdown, with ``keep`` of the state; False if no supervisor listens."""
     with contextlib.suppress(PodwireError, TimeoutError):
-        async with (
-            asyncio.timeout(RESPONSE_TIMEOUT_S),
-            SupervisorClient(directory.supervisor_socket) as client,
-        ):
-            await (client.stop() if keep else client.down())
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            await request_shutdown(directory.supervisor_socket, keep=keep)
             return True
     return False
 

@@ -11,6 +11,7 @@ import asyncio
 import os
 from typing import TYPE_CHECKING, Final, Literal
 
+from podwire.cluster.client.other_version import with_remedy
 from podwire.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.home import cluster_directory, home
@@ -21,6 +22,7 @@ from podwire.emulator.base.commands import (
     selected_cluster,
     suggest,
 )
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.base.real_time import require_real_time
@@ -88,9 +90,36 @@ def running_clusters() -> list[str]:
 
 
 async def fetch_status(name: str) -> ClusterStatus:
-    """The supervisor's status, or an equivalent one built from the components' responses."""
+    """The supervisor's status, or an equivalent one built from the components' responses.
+
+    Raises OtherVersionError, with the way to restart the cluster, if it runs another version.
+    """
     directory = directory_of(name)
     cluster = ClusterDirectory(name)
+    try:
+        return await _fetch_status(cluster, directory)
+    except OtherVersionError as error:
+        raise with_remedy(error, cluster) from None
+
+
+async def status_if_responding(name: str) -> ClusterStatus | None:
+    """Like ``fetch_status``, but return None after any error other than OtherVersionError."""
+    try:
+        return await fetch_status(name)
+    except OtherVersionError:
+        raise
+    except (PodwireError, OSError):
+        return None
+
+
+def reject_other_version(name: str) -> None:
+    """Raise OtherVersionError if the cluster is running with another version."""
+    if ClusterDirectory(name).is_running():
+        asyncio.run(status_if_responding(name))
+
+
+async def _fetch_status(cluster: ClusterDirectory, directory: Path) -> ClusterStatus:
+    name = cluster.name
     path = cluster.supervisor_socket
     if not path.exists():
         if cluster.is_held_by_up():
@@ -107,7 +136,6 @@ async def fetch_status(name: str) -> ClusterStatus:
         raise PodwireError(_silent_supervisor(cluster)) from None
     # Subcommands such as status, trace and cut then connect to all nodes concurrently.
     allow_connections(len(machines_of(status)))
-    status.setdefault("routers", [])
     return status
 
 
@@ -253,7 +281,7 @@ def unknown_node(status: ClusterStatus, node: str, hint: str) -> UsageError:
     shown = abridged(names, 10)
     if in_rack := [entry["name"] for entry in nodes if node and entry.get("rack") == node]:
         hint = f"; {node} is a rack: name one of its machines, such as {in_rack[-1]}"
-    elif routers := [entry["name"] for entry in status.get("routers", ())]:
+    elif routers := [entry["name"] for entry in status["routers"]]:
         from difflib import get_close_matches
 
         # The list of a large cluster ends before its routers.
@@ -267,7 +295,7 @@ def addresses_of(status: ClusterStatus) -> dict[str, tuple[str, ...]]:
 
     Of a node with two routers, it is the one that both can reach.
     """
-    machines = status["topology"].get("machines", ()) if status.get("topology") else ()
+    machines = status["topology"]["machines"]
     loopbacks = {e["name"]: e.get("loopback") for e in machines}
     found = {}
     for each in machines_of(status):

@@ -34,7 +34,7 @@ async def write_fault(status: ClusterStatus) -> str:
 
 
 async def etcd_faults(control: Path) -> list[str] | None:
-    # An etcd that an earlier version started has no control socket.
+    """Return why the embedded etcd rejects writes; None if it does not respond."""
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(control) as client:
             return (await client.status())["faults"]

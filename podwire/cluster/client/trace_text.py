@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 # packet is printed first.
 _CHANGES: Final = ("nat", "encap", "decap")
 _CONNTRACK: Final = "conntrack "
-# The first step of a packet, now and in earlier releases.
-_SENT: Final = ("locally generated", "made here")
+# The first step of a packet.
+_SENT: Final = "locally generated"
 
 
 def render(steps: Sequence[Step], pods: Mapping[str, str]) -> str:
@@ -94,7 +94,7 @@ def _without_repetitions(steps: Sequence[Step]) -> tuple[list[Step], int]:
         number
         for number, step in enumerate(steps)
         if number
-        and step["detail"] in _SENT
+        and step["detail"] == _SENT
         and all(step[key] == first[key] for key in ("node", "netns", "packet"))
     ]
     return list(steps[: repeated[0]] if repeated else steps), len(repeated)
@@ -111,8 +111,6 @@ def _line(step: Step) -> str:
     if stage == "hook":
         stage = "conntrack" if detail.startswith(_CONNTRACK) else "rule"
         detail = detail.removeprefix(_CONNTRACK)
-    elif detail in _SENT:
-        detail = _SENT[0]
     return f"{stage:>11}  {detail}"
 
 

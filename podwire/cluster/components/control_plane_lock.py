@@ -63,18 +63,15 @@ class Holder:
     has_left: bool = False
     # The version of a real control plane; "" for the built-in one.
     kubernetes: str = ""
-    # The options for the pod network of a separately started control plane; none before 0.5.0.
+    # The options for the pod network of a separately started control plane.
     network: str = field(default="", compare=False)
 
     def encode(self) -> bytes:
-        fields = asdict(self)
-        for optional in ("kubernetes", "network"):
-            if not fields[optional]:
-                del fields[optional]
-        return json.dumps(fields).encode()
+        return json.dumps(asdict(self)).encode()
 
     @classmethod
     def decode(cls, value: bytes) -> Holder:
+        """Read a stored value, which may lack the last two fields."""
         try:
             found = json.loads(value)
             text = "".join(filter(str.isprintable, found["description"]))
@@ -239,7 +236,7 @@ class ControlPlaneLock:
 
     async def _check_data(self, last: Holder | None) -> None:
         """Raise UsageError if etcd has objects that this control plane cannot open."""
-        # Early releases had no lock.
+        # The data that early releases stored has no lock.
         skew = find_skew(BUILT_IN if last is None else last.kubernetes, self._own.kubernetes)
         if skew is not None and (await self._client.get(_FIRST_OBJECT)).kvs:
             raise UsageError(

@@ -1,7 +1,7 @@
 """Reads the addresses of nodes from their Node objects.
 
-That finds the nodes that store nothing in this cluster directory: those of other hosts and of
-releases before 0.5.0.  It also shows which nodes the user has deleted.
+That finds the nodes that store nothing in this cluster directory: those of other hosts, and those
+of a cluster that a release before 0.5.0 stored.  It also shows which nodes the user has deleted.
 """
 
 from __future__ import annotations

@@ -80,8 +80,7 @@ def check_impairment(impairment: Impairment, prefix: str = "") -> None:
 def ineffective_setting(impairment: Impairment, prefix: str = "") -> str:
     """Return a warning about a setting that has no effect, or "".
 
-    netem rejects reordering without a delay, but releases before 0.3.0 documented it together with
-    other settings.
+    netem rejects reordering without a delay, but stored faults and replay files can have it.
     """
     if not impairment.reorder or impairment.delay_s or impairment.jitter_s:
         return ""

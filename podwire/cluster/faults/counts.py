@@ -29,12 +29,11 @@ READ_TIMEOUT_S: Final = 1.0
 class FaultCount(NamedTuple):
     """The packets that a link fault has matched: the user's, and the cluster's own.
 
-    Both are None if a node runs a release before 0.7.0, which does not count.  The packets of the
-    ``silent`` machines, which have failed or did not respond, may be missing.
+    The packets of the ``silent`` machines, which have failed or did not respond, may be missing.
     """
 
-    packets: int | None
-    cluster_packets: int | None
+    packets: int
+    cluster_packets: int
     silent: tuple[str, ...] = ()
 
 
@@ -74,26 +73,24 @@ async def read_tallies(
     reports: dict[str, NodeTallies] = {}
 
     async def ask(name: str, address: str) -> None:
-        try:
+        with contextlib.suppress(PodwireError, OSError):
             async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
                 reports[name] = await client.fault_tallies(watch=watch)
-        except (PodwireError, OSError):
-            pass
 
     async def update_probes(name: str, address: str) -> None:
         with contextlib.suppress(PodwireError, OSError):
             async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
-                reports[name]["exec_probes"] = (await client.fault_tallies()).get("exec_probes", [])
+                reports[name]["exec_probes"] = (await client.fault_tallies())["exec_probes"]
 
     entries = machines_of(status)
     await asyncio.gather(*(ask(e["name"], e["control"]) for e in entries if _may_respond(e)))
-    if any(tally.get("remote") for report in reports.values() for tally in report["tallies"]):
+    if any(tally["remote"] for report in reports.values() for tally in report["tallies"]):
         # One node may have counted a probe that began after the probe's own node had responded.
         await asyncio.gather(
             *(update_probes(e["name"], e["control"]) for e in entries if e["name"] in reports)
         )
     names = (each["name"] for each in entries)
-    silent = tuple(name for name in names if (name not in reports))
+    silent = tuple(name for name in names if name not in reports)
     return Reading(reports, silent)
 
 
@@ -130,7 +127,7 @@ class Ledger:
         self.latest = reading
         for name, report in reading.reports.items():
             self.addresses |= {ip: (name, pod) for ip, pod in report["addresses"].items()}
-            self._exec_probes[name] = report.get("exec_probes", [])
+            self._exec_probes[name] = report["exec_probes"]
             for tally in report["tallies"]:
                 (fault,) = from_json([tally["fault"]])
                 assert isinstance(fault, LinkFault)
@@ -148,7 +145,7 @@ class Ledger:
         probes = {each for of_machine in self._exec_probes.values() for each in of_machine}
         for name, tally in self.tallies(fault):
             stranded = tally["stranded"].items()
-            of_probes = sum(n for each, n in tally.get("remote", {}).items() if each in probes)
+            of_probes = sum(n for each, n in tally["remote"].items() if each in probes)
             packets += tally["packets"] - of_probes
             packets += sum(count for ip, count in stranded if self._strands(fault, name, ip))
             cluster_packets += tally["cluster_packets"] + of_probes

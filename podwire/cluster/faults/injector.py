@@ -16,7 +16,7 @@ from podwire.agents.node_base.fault_store import (
 from podwire.cluster.faults.actions import ACTIONS, RunningMachines
 from podwire.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import machines_of, outages_of
 from podwire.emulator.net.faults import (
@@ -75,9 +75,7 @@ class Injector(Planner):
         state = FaultState()
         state.merge(faults_message(*self._store.read()))
         if pod_links(state.faults):
-            # Nodes of earlier releases do not report their pods.
-            with contextlib.suppress(UsageError):
-                state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
+            state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
         return state
 
     async def active_faults(self) -> tuple[ActiveFault, ...]:
@@ -102,7 +100,7 @@ class Injector(Planner):
         found: dict[tuple[str, str], list[str]] = {}
 
         async def ask(node: str, address: str) -> None:
-            # A node that does not respond, or one of an earlier release, gives no reason.
+            # A node that does not respond gives no reason.
             with contextlib.suppress(PodwireError, OSError):
                 async with (
                     asyncio.timeout(RESPONSE_TIMEOUT_S),
@@ -162,7 +160,7 @@ class Injector(Planner):
         """Stop or resume the programs of a node's pods, many of which are not in its process."""
         for node in self._status["nodes"]:
             if node["name"] == machine:
-                # The node may be down already, or run an earlier release.
+                # The node may be down already.
                 with contextlib.suppress(PodwireError, OSError):
                     async with (
                         asyncio.timeout(RESPONSE_TIMEOUT_S),
@@ -216,9 +214,8 @@ class Injector(Planner):
         for name in names:
             if (ended := self._failed.pop(name, None)) is not None and ended.kind == HANG:
                 await self._halt_programs(name, "")
-        # A node that hung could not report its pods; nodes of earlier releases never do.
-        with contextlib.suppress(UsageError):
-            await distribute(self._store, self._silent())
+        # A node that hung could not report its pods.
+        await distribute(self._store, self._silent())
 
     def _is_cut_off(self, names: Sequence[str]) -> bool:
         """Return whether a link fault may keep a restarted machine from becoming ready."""
@@ -227,9 +224,6 @@ class Injector(Planner):
         return any(self._stops_api(link) or not own.isdisjoint(link.targets) for link in links)
 
     async def _change(self, change: Callable[[Faults], Faults]) -> None:
-        # Nodes of earlier releases reject every message; their stored faults must stay unchanged.
-        if not self._store.relay:
-            await broadcast(self._store, {}, silent=self._silent())
         await change_faults(self._store, change)
         await distribute(self._store, self._silent())
 

@@ -137,9 +137,7 @@ class _Case:
         }
         # A probe's flow serves only to remove the replies that the server's node has reported.
         self.paths = [
-            self._path(name, flow)
-            for name, flow in _without_repeats(flows)
-            if not flow.get("is_probe")
+            self._path(name, flow) for name, flow in _without_repeats(flows) if not flow["is_probe"]
         ]
 
     def _end(self, address: str) -> End:
@@ -229,7 +227,7 @@ def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, S
 
 
 def _dialed(flow: SentFlow) -> tuple[str, str, int, bool]:
-    return flow["client"], flow["dialed"], flow["dialed_port"], flow.get("is_probe", False)
+    return flow["client"], flow["dialed"], flow["dialed_port"], flow["is_probe"]
 
 
 def _remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:

@@ -90,7 +90,7 @@ class Planner:
         self._store = store
         self._machines = [each["name"] for each in entries_of(status)]
         self._hosts = {each.get("node_name"): each["name"] for each in status["nodes"]}
-        self._routers = {each["name"]: each for each in status.get("routers", ())}
+        self._routers = {each["name"]: each for each in status["routers"]}
         # The machines of each zone and rack, with their routers.
         self._groups: dict[str, list[str]] = {}
         for each in entries_of(status):
@@ -233,7 +233,7 @@ class Planner:
                 "link: traffic between controlplane and etcd is not emulated; use "
                 f"'{suggest('hang', 'etcd')}' to make etcd unresponsive"
             )
-        if "graph" in self._status.get("topology", {}):
+        if "graph" in self._status["topology"]:
             check_has_link(fault, Topology.from_json(self._status["topology"]))
         return fault
 

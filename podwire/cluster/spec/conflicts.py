@@ -98,7 +98,7 @@ def ignored_costs(network: Network, graph: Graph | None) -> str:
 def _pool_overlap(spec: ClusterSpec) -> str:
     """Describe a ``loadBalancerPool`` that overlaps the range of pods or Services; "" if none does.
 
-    It is only a warning, because releases before 0.3.0 accepted such a pool.
+    It is only a warning, because clusters that releases before 0.3.0 stored can have such a pool.
     """
     ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, None)
     for pool, (name, prefix) in itertools.product(spec.balancer_pools, ranges):

@@ -19,8 +19,7 @@ from podwire.etcd.core.access import EtcdAccess
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
-# That of a cluster with a real control plane.  Releases before 0.4.0 reject it, instead of opening
-# its data with their built-in control plane.
+# That of a cluster with a real control plane.
 REAL_FORMAT: Final = 2
 
 
@@ -47,9 +46,6 @@ class Record(NamedTuple):
         # The name is that of the directory, which may be moved.
         asked = self.request._replace(name=None)._asdict()
         options = {name: value for name, value in asked.items() if value != DEFAULTS[name]}
-        if self.request.kubernetes == "" and "kubernetes" not in (self.request.text or ""):
-            # It overrides nothing, and releases before 0.4.0 cannot read a record that has it.
-            del options["kubernetes"]
         if "etcd_access" in options:
             options["etcd_access"] = dataclasses.asdict(self.request.etcd_access)
         head: dict[str, Any] = {"format": FORMAT, "block": self.loopback_range}

@@ -47,15 +47,10 @@ class Member:
     address: str
     # The SHA-256 hash of its only valid certificate, in hexadecimal.
     fingerprint: str
-    # Its version when it joined; for the first machine, the ``release`` of its greeting.
+    # Its version when it joined.
     release: str
     # Selects the loopback addresses that are reserved for nodes added to it later.
     slot: int = 0
-
-
-def _without_unused_ipv6(fields: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Releases before 0.3.0 reject unknown fields in a stored roster."""
-    return {name: value for name, value in fields if value or name not in ("ip6", "gateway6")}
 
 
 @dataclass(frozen=True)
@@ -80,8 +75,7 @@ class Roster:
         return {node.name: member for member in self.members for node in member.nodes}
 
     def to_json(self) -> dict[str, Any]:
-        members = [asdict(member, dict_factory=_without_unused_ipv6) for member in self.members]
-        return {"revision": self.revision, "members": members}
+        return {"revision": self.revision, "members": [*map(asdict, self.members)]}
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> Roster:

@@ -46,9 +46,9 @@ SHARED_FAULTS: Final = "faults.json"
 REJECTION: Final = "rejection"
 # What identifies the control plane in the lock of an external etcd.
 LOCK_ID: Final = "lock-id"
-# The journal of changes.  It is among the logs so that releases before 0.4.0 remove it too.
+# The journal of changes.  Stored clusters have it, and the next file, among the logs.
 JOURNAL: Final = "logs/changes.journal"
-# What ``podwire list`` shows if the pod network is a file; among the logs for the same reason.
+# What ``podwire list`` shows if the pod network is a file.
 SUMMARY: Final = "logs/summary.json"
 # The request that the cluster was started with.
 RECORD: Final = "cluster.json"

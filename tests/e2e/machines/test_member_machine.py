@@ -50,10 +50,10 @@ claim.bind((f"127.{sys.argv[1]}.0.1", 8470))
 print(flush=True)
 sys.stdin.read()
 """
-OTHER_PROTOCOL = """
+OTHER_VERSION = """
 import runpy
-from podwire.cluster.multihost.link import protocol
-protocol.PROTOCOL = 99
+from podwire.emulator.base import version
+version.VERSION = "99.0"
 runpy.run_module("podwire", run_name="__main__")
 """
 
@@ -166,7 +166,7 @@ def test_a_rejected_machine_changes_nothing(cluster: Cluster) -> None:
     wrong = c.run(["env", f"PODWIRE_TOKEN={'x' * 32}", *PODWIRE, *join], check=False)
     assert_rejected(wrong, "token")
     assert_rejected(
-        c.run([sys.executable, "-c", OTHER_PROTOCOL, *join], check=False), "protocol 99"
+        c.run([sys.executable, "-c", OTHER_VERSION, *join], check=False), "runs Podwire 99.0"
     )
     block = str(stored(a, "cluster.json")["block"])
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}

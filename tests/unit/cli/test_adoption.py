@@ -140,20 +140,6 @@ async def test_a_contradiction_is_rejected_with_fitting_advice(options, message)
         await Adoption(parse(options)).settle(0, LOG)
 
 
-async def test_a_control_plane_that_stores_no_settings_is_asked() -> None:
-    async def status(call: object) -> dict[str, str]:
-        return {"network": "calico"}
-
-    control = ControlServer({"status": status}, LOG)
-    await control.listen(str(Adoption(parse("")).plan.socket("controlplane")))
-    try:
-        await Adoption(parse("--network calico")).settle(60, LOG)
-        with pytest.raises(UsageError, match="pass --network calico"):
-            await Adoption(parse("")).settle(60, LOG)
-    finally:
-        await control.close()
-
-
 async def test_nodes_follow_a_control_plane_that_returns_with_another_network(monkeypatch) -> None:
     monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
     control_plane_ran("")
@@ -203,7 +189,7 @@ async def test_a_running_node_warns_of_network_settings_that_it_lacks(
         return [each.getMessage() for each in caplog.records if each.levelno >= logging.WARNING]
 
     monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
-    monkeypatch.setattr(Adoption, "_running_network", AsyncMock())
+    monkeypatch.setattr(Adoption, "_is_plane_running", AsyncMock(return_value=True))
     restart_control_plane(f"network: {{type: gossip{secret}}}")
     adopted = Adoption(parse(options))
     await adopted.settle(0, LOG)
@@ -218,7 +204,7 @@ async def test_a_running_node_warns_of_network_settings_that_it_lacks(
 
 async def test_a_running_node_follows_the_api_server_to_another_address(monkeypatch) -> None:
     monkeypatch.setattr(adoption, "STATUS_INTERVAL_S", 0)
-    monkeypatch.setattr(Adoption, "_running_network", AsyncMock())
+    monkeypatch.setattr(Adoption, "_is_plane_running", AsyncMock(return_value=True))
     control_plane_ran("--server a:1")
     adopted = Adoption(parse(""))
     await adopted.settle(0, LOG)

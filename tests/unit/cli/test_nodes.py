@@ -66,6 +66,9 @@ def status_of(directory: Path, *entries: dict[str, Any]) -> dict[str, Any]:
         "etcd": {"name": "etcd", "ready": True},
         "controlplane": {"name": "controlplane"},
         "nodes": [*entries],
+        "clients": [],
+        "routers": [],
+        "topology": {"machines": []},
     }
 
 

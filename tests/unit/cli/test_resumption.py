@@ -183,7 +183,7 @@ def test_unused_measurements_cause_a_warning_but_are_no_shared_setting(
         plane.start(f"--topology-file={name}")
         stored.append(read_settings(plane._serve.call_args.args[0].directory).topology)
     assert capsys.readouterr().err.count("warning: topology: the links' 'metric' has no") == 1
-    # A node of an earlier release compares its own text with this one.
+    # Components compare this text with those that earlier releases stored.
     assert stored[0] == stored[1]
 
 

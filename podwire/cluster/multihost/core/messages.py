@@ -6,10 +6,10 @@ from typing import Any, NotRequired, TypedDict
 
 
 class Greeting(TypedDict):
-    """The fields that every protocol has in HELLO and APPLICATION; see ``link/protocol.py``."""
+    """The fields that every version has in HELLO and APPLICATION; see ``link/greeting.py``."""
 
-    protocol: NotRequired[int]
-    version: NotRequired[str]
+    protocol: str
+    version: str
     release: str
 
 

@@ -5,7 +5,7 @@ A machine sends its whole report once per connection, and then only the processe
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NotRequired, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -38,8 +38,6 @@ class Report(TypedDict):
     boot: str
     serial: int
     is_whole: bool
-    # Of Podwire; an upgrade does not change the roster.
-    version: NotRequired[str]
     processes: dict[str, Process | None]
 
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.multihost.core.admission import Admission
 from podwire.cluster.multihost.link.identity import Identity, ensure_token
-from podwire.cluster.multihost.link.protocol import greeting
 from podwire.cluster.spec.plan import describe_range
 from podwire.cluster.spec.request import Record
 from podwire.cluster.spec.roster import Member
@@ -19,6 +18,7 @@ from podwire.cluster.state.stored import read_record, write_record
 from podwire.cluster.supervisor.helper import Helper
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.version import VERSION
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -47,7 +47,7 @@ def prepare_first(spec: ClusterSpec, directory: ClusterDirectory, request: Reque
     name = request.machine if stored is None else stored.first.name
     Helper(functools.partial(_make_identity, path / PKI, name)).finish()
     identity = Identity.load(path / PKI)
-    first = Member(request.machine, (), request.listen, identity.fingerprint, greeting()["release"])
+    first = Member(request.machine, (), request.listen, identity.fingerprint, VERSION)
     admission = Admission(spec, loopback_range)
     roster = admission.found(first) if stored is None else admission.resume(stored, first)
     adopt_token(path / PKI)

@@ -15,7 +15,6 @@ from podwire.cluster.multihost.core.admission import (
     without_node,
 )
 from podwire.cluster.multihost.first.presence import Presence
-from podwire.cluster.multihost.link.protocol import version_in
 from podwire.cluster.spec.names import LAPTOP
 from podwire.cluster.spec.plan import spare_hosts
 from podwire.cluster.spec.roster import Member
@@ -25,6 +24,7 @@ from podwire.cluster.supervisor.membership import release_node
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.version import VERSION
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.addr import MAX_PORT, join_host_port
 
@@ -112,7 +112,7 @@ class RosterEditor:
             authority = self._supervisor.plan.pki / MACHINE_CA
             return self._welcome({MACHINE_CA: authority.read_bytes()})
         address = _direct_address(host, application["port"])
-        applicant = Member(name, (), address, "", version_in(application))
+        applicant = Member(name, (), address, "", VERSION)
         while True:
             known = self._keeper.roster.by_name.get(name)
             if known is not None:

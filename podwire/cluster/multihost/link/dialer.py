@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final, cast
 
 from podwire.cluster.multihost.link.channel import ENROLL_S, HANDSHAKE_S, Channel, Rejected
 from podwire.cluster.multihost.link.frames import MAX_NOTE_BYTES, Kind, encode_goodbye
+from podwire.cluster.multihost.link.greeting import greeting
 from podwire.cluster.multihost.link.identity import NONCE_BYTES, new_context, prove
 from podwire.cluster.multihost.link.link import Link
-from podwire.cluster.multihost.link.protocol import greeting
 from podwire.cluster.spec.roster import DEFAULT_PORT
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import join_host_port

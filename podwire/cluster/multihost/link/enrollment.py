@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from podwire.cluster.multihost.link.greeting import greeting
 from podwire.cluster.multihost.link.identity import (
     MACHINE,
     MACHINE_CA,
     Identity,
     fingerprint,
 )
-from podwire.cluster.multihost.link.protocol import greeting
 from podwire.cluster.state.authority import Authority
 from podwire.cluster.state.credentials import NODE
 from podwire.emulator.base.errors import UsageError

@@ -26,9 +26,9 @@ from podwire.cluster.multihost.link.frames import (
     encode_goodbye,
     one_line,
 )
+from podwire.cluster.multihost.link.greeting import check_greeting, greeting
 from podwire.cluster.multihost.link.identity import NONCE_BYTES, prove
 from podwire.cluster.multihost.link.link import Link
-from podwire.cluster.multihost.link.protocol import check_greeting, greeting
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 
@@ -199,7 +199,7 @@ class Listener:
         self._unauthenticated.pop(asyncio.current_task(), None)
         channel.send(Kind.PROOF, {"proof": prove(token, "first", nonces, server)})
         application = await channel.expect(Kind.APPLICATION, machine=str, release=str)
-        # First, since another protocol may send other fields.
+        # First, since another version may send other fields.
         check_greeting(application, application["machine"], self._identity.name)
         check_fields(application, nodes=int | None, port=int, request=bytes, kubelet_request=bytes)
         if not 0 <= application["port"] < 1 << 16 or (application["nodes"] or 0) < 0:

@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.cluster.multihost.link.dialer import enroll, parse_address
+from podwire.cluster.multihost.link.greeting import greeting
 from podwire.cluster.multihost.link.identity import check_clock
-from podwire.cluster.multihost.link.protocol import greeting
 from podwire.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome
 from podwire.cluster.spec.request import Record
 from podwire.cluster.spec.roster import DEFAULT_PORT

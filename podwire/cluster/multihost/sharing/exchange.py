@@ -11,7 +11,6 @@ import os
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.multihost.core.reports import Reports, difference, merged
-from podwire.cluster.multihost.link.protocol import version
 from podwire.cluster.multihost.sharing.peers import RETRY_S
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.sharing import SharingClient
@@ -73,7 +72,6 @@ class Exchange:
             "boot": os.urandom(8).hex(),
             "serial": 0,
             "is_whole": True,
-            "version": version(),
             "processes": {},
         }
         self._outboxes: dict[_Outbox, str] = {}

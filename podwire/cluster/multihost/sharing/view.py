@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.cluster.multihost.link.protocol import version
 from podwire.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.cluster.supervisor.component_state import ComponentState
 from podwire.cluster.supervisor.laptop import plan_laptop
 from podwire.cluster.supervisor.node_changes import SERVERS
+from podwire.emulator.base.version import VERSION
 from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 
@@ -111,7 +111,7 @@ class RemoteView:
             status["etcd"],
             status["controlplane"],
             *status["nodes"],
-            *status.get("clients", ()),
+            *status["clients"],
         )
         for entry in (each for each in entries if "pid" in each):
             machine = entry["machine"] = self.owner(entry["name"])
@@ -142,13 +142,12 @@ class RemoteView:
     def _machine(self, name: str, own: Mapping[str, ComponentState]) -> MachineStatus:
         peers = self._peers
         member, link = peers.roster.by_name[name], peers.links.get(name)
-        report = self._reports.by_machine.get(name)
-        reported = None if report is None else report.get("version")
+        has_linked = name == peers.own or name in self._reports.by_machine
         problems = (link and link.get("problem"), *self._stopped_roles(name, own))
         return {
             "name": name,
             "address": member.address,
-            "release": version() if name == peers.own else reported or member.release,
+            "release": VERSION if has_linked else member.release,
             "nodes": 0,
             "nodes_ready": 0,
             "control": peers.address(name),

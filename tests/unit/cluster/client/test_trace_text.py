@@ -26,7 +26,7 @@ def step(
 
 
 STEPS = [
-    step("device", "made here", netns="cni-1"),
+    step("device", "locally generated", netns="cni-1"),
     step("device", "eth0 transmits", netns="cni-1"),
     step("hook", "conntrack NEW"),
     step(

@@ -30,10 +30,6 @@ async def count_with(methods: dict[str, Any], folder: Path, timeout_s: float) ->
     return ledger.count(CUT)
 
 
-async def test_the_count_of_an_earlier_release_is_unknown(tmp_path: Path) -> None:
-    assert await count_with({}, tmp_path, 30) == FaultCount(None, None)
-
-
 async def test_a_node_that_hangs_is_named(tmp_path: Path) -> None:
     methods = {"fault_tallies": lambda _: asyncio.Event().wait()}
     assert await count_with(methods, tmp_path, 0.01) == FaultCount(0, 0, ("node-0",))

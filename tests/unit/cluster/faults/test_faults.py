@@ -19,7 +19,7 @@ from podwire.agents.node_base.core.fault_state import (
 )
 from podwire.cluster.faults.injector import Injector
 from podwire.cluster.faults.stores import FileStore, MemoryStore
-from podwire.emulator.base.control_frames import frame
+from podwire.emulator.base.control_frames import frame, request_frame
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.host.control.in_process import InProcess
@@ -147,6 +147,7 @@ def injector() -> Injector:
     for node, zone in zip(nodes, "aba", strict=True):
         node["zone"] = f"zone-{zone}"
     status = {"nodes": nodes, "controlplane": {"name": "controlplane"}, "etcd": {"name": "etcd"}}
+    status |= {"clients": [], "routers": [], "topology": {}}
     return Injector(status, MemoryStore(InProcess()), None, list_objects)
 
 
@@ -282,21 +283,7 @@ async def test_a_message_that_waited_for_a_suspended_node_is_applied() -> None:
 
     ours, theirs = socket.socketpair()
     with ours:
-        ours.sendall(frame({"id": 1, "method": "set_faults"}) + frame({"id": 1, "cancel": True}))
+        ours.sendall(request_frame("set_faults", {}) + frame({"id": 1, "cancel": True}))
     server = ControlServer({"set_faults": set_faults}, logging.getLogger("node"))
     await server.accept(*await asyncio.open_connection(sock=theirs))
     assert received.is_set()
-
-
-async def test_nothing_is_stored_for_nodes_of_an_earlier_release(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    async def reject(*args: Any, **options: Any) -> None:
-        raise UsageError("restart it")
-
-    for module in ("agents.node_base.fault_store", "cluster.faults.injector"):
-        monkeypatch.setattr(f"podwire.{module}.broadcast", reject)
-    cluster = injector()
-    with pytest.raises(UsageError, match="restart it"):
-        await cluster.add([await cluster.plan_link("node-0", "node-1", CUT)])
-    assert cluster.faults() == ()

@@ -82,12 +82,12 @@ def test_the_default_of_pytest_s_option_applies_only_to_real_time_without_an_arg
     assert choose(None, "real") is None
 
 
-def test_only_the_record_of_a_real_control_plane_has_a_format_that_earlier_releases_reject():
+def test_only_the_record_of_a_real_control_plane_has_the_second_format():
     record = Record(Request(name="c", kubernetes="/opt/k"), 7, "1.33.4")
     assert json.loads(record.to_json())["format"] > FORMAT
     assert Record.parse(record.to_json(), "c") == record
     assert Record.parse(record.to_json().replace("1.33.4", "new"), "c") is None
-    assert json.loads(Record(Request(kubernetes=""), 7).to_json()) == {"format": 1, "block": 7}
+    assert json.loads(Record(Request(kubernetes=""), 7).to_json())["format"] == FORMAT
 
 
 def test_the_record_keeps_a_flag_that_overrides_the_field():

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
-from podwire.cluster.multihost.link import dialer, enrollment, listener, protocol
+from podwire.cluster.multihost.link import dialer, enrollment, listener
 from podwire.cluster.multihost.link.dialer import Rejected, dial, enroll, parse_address
 from podwire.cluster.multihost.link.frames import HEADER, Kind
 from podwire.cluster.multihost.link.identity import ensure_token, new_context, new_token
@@ -18,6 +18,7 @@ from podwire.cluster.multihost.link.streams import splice
 from podwire.cluster.state.authority import Authority
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import has_names
+from podwire.emulator.base.version import VERSION
 from tests.support.cluster.links import FirstMachine, first_machine
 from tests.support.waiting import until
 
@@ -53,10 +54,9 @@ async def test_a_member_gets_certificates_and_no_key(first, tmp_path):
     [
         ({"token": "x" * 32}, "wrong token"),
         (
-            {"protocol": 99, "version": "9.0", "port": "a field of protocol 99"},
-            "machine b runs Podwire 9.0 with protocol 99, but machine a runs",
+            {"version": "9.0", "port": "a field of that version"},
+            "machine b runs Podwire 9.0, but machine a runs",
         ),
-        ({"protocol": "1"}, "with protocol '1', but"),
         ({"request": b"nonsense"}, "invalid certificate signing request"),
         ({"port": "80"}, "'port' of a message is missing or invalid"),
         ({"nodes": -1}, "out of range"),
@@ -95,36 +95,27 @@ async def test_a_proof_is_useless_to_a_server_in_the_middle(first, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "greeting",
-    [{"release": "0.2.0"}, {"release": "9.0", "version": "9.0", "protocol": protocol.PROTOCOL}],
-    ids=["unnumbered", "another version"],
+    ("version", "greeting"),
+    [
+        ("0.2.0", {"release": "0.2.0"}),
+        ("0.7.0", {"protocol": 1, "version": "0.7.0", "release": "0.2.0"}),
+        ("9.0", {"protocol": "9.0", "version": "9.0", "release": "9.0"}),
+    ],
 )
-async def test_any_version_with_the_same_protocol_joins_and_links(first, monkeypatch, greeting):
+async def test_a_machine_of_another_version_cannot_link(first, monkeypatch, version, greeting):
+    identity = await first.join()
     monkeypatch.setattr(dialer, "greeting", lambda: greeting)
-    monkeypatch.setattr(enrollment, "greeting", lambda: greeting)
-    near, far = await first.dial(await first.join())
-    assert (near.peer, far.peer) == ("a", "b")
-
-
-async def test_the_next_protocol_and_unnumbered_machines_reject_each_other(first, monkeypatch):
-    identity = await first.join()
-    monkeypatch.setattr(protocol, "PROTOCOL", 2)
-    assert protocol.greeting()["release"] == protocol.version()
-    monkeypatch.setattr(dialer, "greeting", lambda: {"release": "0.2.0"})
-    with pytest.raises(Rejected, match=r"runs Podwire 0\.2\.0 with protocol 1, .* protocol 2;"):
+    with pytest.raises(Rejected, match=f"b runs Podwire {version}, but machine a runs {VERSION};"):
         await first.dial(identity)
+    assert not first.accepted
 
 
-async def test_a_removed_machine_and_another_protocol_cannot_link(first, caplog, monkeypatch):
+async def test_a_removed_machine_cannot_link(first, caplog):
     identity = await first.join()
-    with monkeypatch.context() as patch:
-        patch.setattr(dialer, "greeting", lambda: protocol.greeting() | {"protocol": 99})
-        with pytest.raises(Rejected, match="with protocol 99, but machine a"):
-            await first.dial(identity)
     first.known.clear()
     with pytest.raises(Rejected, match=r"machine b is not valid: the machine was removed"):
         await first.dial(identity)
-    assert len(caplog.messages) == 2
+    assert len(caplog.messages) == 1
     assert not first.accepted
 
 
