@@ -55,7 +55,7 @@ def components_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Comp
     _ = plan.topology.by_address  # computed before the fork, so that the nodes share it
     if plan.topology.is_routed:
         _ = plan.topology.ports
-        for module in ("interfaces", "impairing", "switchboard"):
+        for module in ("interfaces", "impairments", "switchboard"):
             importlib.import_module(f"podwire.agents.node.fabric.{module}")
     return {
         config.name: functools.partial(_run_node, plan.spec.name, config, niceness)
