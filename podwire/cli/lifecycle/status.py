@@ -23,8 +23,14 @@ from podwire.cli.lifecycle.health import (
 )
 from podwire.cli.lifecycle.missing_network import correct_advice
 from podwire.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.cluster.client import other_version
 from podwire.cluster.client.edits import describe_edits
-from podwire.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
+from podwire.cluster.client.status import (
+    LOSS_REPORT_S,
+    RESPONSE_TIMEOUT_S,
+    lost_machines,
+    machines_of,
+)
 from podwire.cluster.client.storage_health import disk_faults
 from podwire.cluster.client.topology import active_faults, events_of
 from podwire.cluster.spec.names import CONTROL_SUFFIX
@@ -32,6 +38,7 @@ from podwire.cluster.state.contents import ROSTER, has_attached_runs
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.base.text.printable import printable
@@ -83,7 +90,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if args.watch:
         return run_async(_watch(args))
-    status = run_async(_status(args))
+    try:
+        status = run_async(_status(args))
+    except OtherVersionError as error:
+        return _show_other_version(args, error)
     components = [status["etcd"], status["controlplane"], *machines_of(status)]
     components += status.get("stopped", ())
     if args.component:
@@ -92,6 +102,27 @@ def run(args: argparse.Namespace) -> int:
         print(json.dumps(components if args.component else status, indent=2))
     else:
         _print_table(status, components)
+    return _exit_code(args, components)
+
+
+def _show_other_version(args: argparse.Namespace, error: OtherVersionError) -> int:
+    """Print the processes of a cluster of another version, and how to restart it."""
+    status = run_async(other_version.read_status(ClusterDirectory(args.name), RESPONSE_TIMEOUT_S))
+    status["warnings"] = [*status.get("warnings", ()), str(error)]
+    components = other_version.components_in(status)
+    if args.component:
+        components = [_component(components, name) for name in args.component]
+    if args.output == "json":
+        print(json.dumps(components if args.component else status, indent=2))
+    else:
+        rows = aligned(other_version.table_of(components), gap=2)
+        print(*map(printable, rows), f"\nkubeconfig: {status['kubeconfig']}", sep="\n")
+    sys.stdout.flush()
+    print(printable(f"podwire: warning: {error}"), file=sys.stderr)
+    return _exit_code(args, components)
+
+
+def _exit_code(args: argparse.Namespace, components: Sequence[ComponentStatus]) -> int:
     # An external etcd has no "ready", unless it is known to be down.
     ready = all(entry.get("ready", True) for entry in components)
     return 0 if ready or not args.component else 1
@@ -270,7 +301,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
 
 
 def _control_plane(entry: ComponentStatus) -> Iterator[str]:
-    """Name the kind of control plane, unless a release before 0.4.0 runs it."""
+    """Name the kind of control plane; a separately started one reports it only while it runs."""
     if "kind" in entry:
         source = f" from {entry['kubernetes']}" if "kubernetes" in entry else ""
         yield f"control plane: {entry['kind']}, Kubernetes {entry['version']}{source}"
