@@ -2,8 +2,8 @@
 
 The export (``export.py``) runs on the host:
 
-- ``npm.py`` fetches and verifies the pinned packages, with npm's settings (``npmrc.py``,
-  ``registry_access.py``), and ``bundle.py`` packs the runtime.
+- ``npm.py`` verifies and caches the pinned packages, which ``download.py`` fetches, and
+  ``bundle.py`` packs the runtime.
 - ``entries.py`` converts the lessons' Markdown to trees of elements, and ``limitations.py`` rejects
   lessons that need more than a browser has.
 - ``app/`` is the page.  Its ``map/`` replaces the start and the transport of a copy of the

@@ -1,138 +1,79 @@
-"""Downloads a file from an npm registry, with redirects and retries as npm has them."""
+"""Downloads the archive of an npm package: with npm if it is installed, and else from its URL.
+
+Only npm knows the user's mirror, credentials and CAs.  If it fails, the public registry is not
+tried, because those settings may forbid that.  The caller verifies the content.
+"""
 
 from __future__ import annotations
 
-import contextlib
 import http.client
-import re
-import ssl
-import string
-import time
-from typing import TYPE_CHECKING, Final
-from urllib.parse import quote, urljoin
+import shutil
+import subprocess
+import tempfile
+import urllib.request
+from pathlib import Path
+from typing import Final
 
-from podwire.apps.learn.site.registry_access import basic_authorization, parse_url, port_of
+from podwire.emulator.base.text.printable import printable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from urllib.parse import SplitResult
-
-    from podwire.apps.learn.site.registry_access import RegistryAccess
-
+REGISTRY: Final = "https://registry.npmjs.org"
 # Ten times the largest package.  The hash is checked before unpacking, so it limits that size.
 MAX_DOWNLOAD_BYTES: Final = 64 * 1024 * 1024
-# As in npm.
-MAX_REDIRECTS: Final = 20
-_REDIRECTS: Final = (301, 302, 303, 307, 308)
-# Besides 500 and above.
-_TEMPORARY_STATUSES: Final = (408, 420, 429)
-# A host that is offline, or does not trust a certificate, fails immediately.
-_TEMPORARY_ERRORS: Final = (ConnectionError, TimeoutError, ssl.SSLEOFError)
+# How long the registry may be silent.
+TIMEOUT_S: Final = 60
 
 
 class DownloadError(Exception):
-    """The reason for a failed download; it quotes no URL, header or text of the server."""
-
-    def __init__(self, reason: str, *, is_temporary: bool = False) -> None:
-        super().__init__(reason)
-        self.is_temporary = is_temporary
+    """Why a download failed, and what the user can do."""
 
 
-def download(access: RegistryAccess, report: Callable[[str], None]) -> bytes:
-    """Return the file's content, and report each retry; raises DownloadError or PodwireError."""
-    retries = access.retries()
-    pause_s = None
-    for number in range(1, retries.limit + 1):
+def download(name: str, version: str) -> bytes:
+    """Return the archive of a package's version; raises DownloadError."""
+    if npm := shutil.which("npm"):
+        return _pack(npm, f"{name}@{version}")
+    return _get(url_of(name, version))
+
+
+def url_of(name: str, version: str) -> str:
+    """Return the URL of a package's archive in the public registry."""
+    return f"{REGISTRY}/{name}/-/{name.rpartition('/')[2]}-{version}.tgz"
+
+
+def _pack(npm: str, package: str) -> bytes:
+    """Run ``npm pack`` in the current directory, whose project may have an ``.npmrc``."""
+    with tempfile.TemporaryDirectory() as directory:
+        options = (f"--pack-destination={directory}", "--loglevel=error", "--no-update-notifier")
         try:
-            return _attempt(access)
-        except DownloadError as error:
-            if not error.is_temporary:
-                raise
-            pause_s = retries.pause_s(pause_s)
-            report(f"{access.shown}: {error}; retry {number} of {retries.limit} in {pause_s:g} s")
-        time.sleep(pause_s)
-    return _attempt(access)
+            done = subprocess.run(
+                [npm, "pack", package, *options],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                errors="replace",
+                check=False,
+            )
+        except OSError as error:
+            raise DownloadError(f"cannot run {npm}: {error.strerror}; reinstall npm") from None
+        if done.returncode:
+            message = printable(done.stderr.strip(), keep="\n")
+            raise DownloadError(f"'npm pack {package}' failed; check npm's settings:\n{message}")
+        archive = next(Path(directory).glob("*.tgz"), None)
+        if archive is None:
+            raise DownloadError(f"'npm pack {package}' saved no archive; use npm 8 or newer")
+        return archive.read_bytes()
 
 
-def _attempt(access: RegistryAccess) -> bytes:
+def _get(url: str) -> bytes:
     try:
-        return _follow_redirects(access)
+        with urllib.request.urlopen(url, timeout=TIMEOUT_S) as response:
+            data: bytes = response.read(MAX_DOWNLOAD_BYTES + 1)
     except OSError as error:
-        # Only a proxy's response to CONNECT is quoted, behind its status code.
-        reason = error.strerror or re.sub(r"(?<=failed: \d{3}).*", "", str(error))
-        raise DownloadError(reason, is_temporary=isinstance(error, _TEMPORARY_ERRORS)) from None
-    except http.client.IncompleteRead:
-        raise DownloadError("the response is incomplete", is_temporary=True) from None
+        reason = printable(str(getattr(error, "reason", error)))
     except (http.client.HTTPException, ValueError):
-        raise DownloadError("the URL or the response is not valid HTTP") from None
-
-
-def _follow_redirects(access: RegistryAccess) -> bytes:
-    url = access.url
-    authorization = access.authorization()
-    for _ in range(MAX_REDIRECTS + 1):
-        if not access.is_registry(url):
-            authorization = None
-        proxy = access.proxy_for(url)
-        with contextlib.closing(_connection(access, url, proxy)) as connection:
-            _send_request(connection, url, proxy, authorization)
-            with connection.getresponse() as response:
-                location = response.getheader("Location")
-                if response.status not in _REDIRECTS or location is None:
-                    return _content(response)
-        target = parse_url(urljoin(url.geturl(), location))
-        if target is None:
-            raise DownloadError("it redirects to a URL that is neither https:// nor http://")
-        url = target
-    raise DownloadError(f"more than {MAX_REDIRECTS} redirects")
-
-
-def _connection(
-    access: RegistryAccess, url: SplitResult, proxy: SplitResult | None
-) -> http.client.HTTPConnection:
-    peer = proxy or url
-    host, port, timeout_s = str(peer.hostname), port_of(peer), access.timeout_s()
-    if url.scheme == peer.scheme == "http":
-        return http.client.HTTPConnection(host, port, timeout=timeout_s)
-    context = access.tls_context(url if url.scheme == "https" else peer)
-    connection = http.client.HTTPSConnection(host, port, timeout=timeout_s, context=context)
-    if proxy is not None and url.scheme == "https":
-        connection.set_tunnel(str(url.hostname), port_of(url), _proxy_headers(proxy))
-    return connection
-
-
-def _send_request(
-    connection: http.client.HTTPConnection,
-    url: SplitResult,
-    proxy: SplitResult | None,
-    authorization: str | None,
-) -> None:
-    headers = {"User-Agent": "podwire"}
-    if authorization is not None:
-        headers["Authorization"] = authorization
-    path = (url.path or "/") + (f"?{url.query}" if url.query else "")
-    target = quote(path, safe=string.punctuation)
-    if proxy is not None and url.scheme == "http":
-        target = f"http://{url.netloc.rpartition('@')[2]}{target}"
-        headers |= _proxy_headers(proxy)
-    connection.request("GET", target, headers=headers)
-
-
-def _proxy_headers(proxy: SplitResult) -> dict[str, str]:
-    authorization = basic_authorization(proxy)
-    return {} if authorization is None else {"Proxy-Authorization": authorization}
-
-
-def _content(response: http.client.HTTPResponse) -> bytes:
-    status = response.status
-    if status != http.HTTPStatus.OK:
-        reason = f"{http.client.responses.get(status, 'Error')} ({status})"
-        if status in (http.HTTPStatus.UNAUTHORIZED, http.HTTPStatus.FORBIDDEN):
-            reason += "; check this registry's credentials in .npmrc"
-        raise DownloadError(reason, is_temporary=status >= 500 or status in _TEMPORARY_STATUSES)
-    data = response.read(MAX_DOWNLOAD_BYTES + 1)
-    if len(data) > MAX_DOWNLOAD_BYTES:
-        raise DownloadError(f"the response is larger than {MAX_DOWNLOAD_BYTES} bytes")
-    if response.length:  # what remains of its Content-Length
-        raise http.client.IncompleteRead(data, response.length)
-    return data
+        # Their messages can quote the URL of a proxy, with its password.
+        reason = "the response or the proxy's URL is not valid"
+    else:
+        if len(data) <= MAX_DOWNLOAD_BYTES:
+            return data
+        reason = f"the response is larger than {MAX_DOWNLOAD_BYTES} bytes"
+    raise DownloadError(f"{reason}; to use a mirror, install npm and set its registry in ~/.npmrc")

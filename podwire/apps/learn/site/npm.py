@@ -1,13 +1,12 @@
 """Provides the pinned npm packages of an exported site, from a cache that is verified on each use.
 
-It needs neither npm nor Node.js, and imports no dependency: CI calls it with a bare Python.
+It imports no dependency: CI calls it with a bare Python.
 """
 
 from __future__ import annotations
 
 import base64
 import contextlib
-import functools
 import hashlib
 import io
 import os
@@ -17,23 +16,17 @@ import tempfile
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
-from podwire.apps.learn.site import npmrc
-from podwire.apps.learn.site.download import DownloadError, download
-from podwire.apps.learn.site.registry_access import RegistryAccess
+from podwire.apps.learn.site.download import DownloadError, download, url_of
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.files.user_files import cache_path
 from podwire.emulator.base.text.printable import printable
 
-# Far more than the warnings that npm's settings can cause.
-MAX_REMEMBERED_WARNINGS: Final = 64
-
 
 class Pin(NamedTuple):
     """A package's version, and the hash that ``npm view NAME@VERSION dist.integrity`` prints.
 
-    ``unpacked`` is its ``directory_digest``.  With it, a cache needs no archive to be verified, and
-    those of releases before 0.4.0 have none.
+    ``unpacked`` is its ``directory_digest``.  With it, a cache needs no archive to be verified.
     """
 
     version: str
@@ -94,8 +87,8 @@ def fetch(name: str) -> Path:
     is_cached = data is not None
     if data is None:
         if os.path.lexists(target):
-            _report(f"{target} is damaged; downloading {name} again")
-        data = _download(name, archive.name)
+            print(printable(f"{target} is damaged; downloading {name} again"), file=sys.stderr)
+        data = _download(name, archive)
     files = _unpack(data, name)
     try:
         _install(files, target)
@@ -140,25 +133,19 @@ def _cached_archive(path: Path, pin: Pin) -> bytes | None:
     return data if _integrity(data) == pin.integrity else None
 
 
-def _download(name: str, file: str) -> bytes:
-    settings = npmrc.load(_warn)
-    if npmrc.text_of(settings, "offline"):
-        origin = settings["offline"].origin
-        raise PodwireError(f"cannot download {name}: {origin} sets offline; turn it off")
-    access = RegistryAccess(settings, name, file, _warn)
+def _download(name: str, archive: Path) -> bytes:
+    pin = PINS[name]
     try:
-        data = download(access, _report)
+        data = download(name, pin.version)
     except DownloadError as error:
         raise PodwireError(
-            f"cannot download {name} from {access.shown}: {error}; the first export needs the "
-            "network, and so does the repair of its cache; set a mirror as registry in ~/.npmrc "
-            "or in NPM_CONFIG_REGISTRY"
+            f"cannot download {name}: {error}\nThe first export needs the network, and so does "
+            f"the repair of its cache. You can also save {url_of(name, pin.version)} as {archive}."
         ) from None
-    pin = PINS[name]
     if (found := _integrity(data)) != pin.integrity:
         raise PodwireError(
             f"{name} {pin.version}: the download has the hash {found} instead of {pin.integrity}; "
-            f"check your proxy and the registry of {access.shown}"
+            "check your proxy and npm's registry, and try again"
         )
     return data
 
@@ -195,13 +182,3 @@ def _install(files: dict[str, bytes], target: Path) -> None:
         except OSError:
             if directory_digest(target) != wanted:
                 raise
-
-
-def _report(line: str) -> None:
-    print(printable(line), file=sys.stderr, flush=True)
-
-
-@functools.lru_cache(MAX_REMEMBERED_WARNINGS)
-def _warn(line: str) -> None:
-    """Print a warning once, although each download reads the settings."""
-    _report(f"warning: {line}")
