@@ -20,10 +20,13 @@ def emulated_listeners(ns: NetNs) -> list[Listener]:
         local = each.tcp.local
         if each.tcp.state is (State.LISTEN if each.proto == "tcp" else State.CLOSED):
             found.append(
-                {"protocol": each.proto, "address": format_ip(local.ip), "port": local.port}
+                {
+                    "protocol": each.proto,
+                    "address": format_ip(local.ip),
+                    "port": local.port,
+                    "v6only": local.ip == V6 and each.v6only,
+                }
             )
-            if local.ip == V6 and each.v6only:
-                found[-1]["v6only"] = True
     return found
 
 
@@ -34,7 +37,7 @@ def real_listeners(host: HostNamespace | None) -> list[Listener]:
     from podwire.emulator.host.linux.real_connections import listening
 
     return [
-        {"protocol": protocol, "address": format_ip(ip), "port": port}
+        {"protocol": protocol, "address": format_ip(ip), "port": port, "v6only": False}
         for protocol in ("tcp", "udp")
         for ip, port in listening(host.network, protocol)
     ]

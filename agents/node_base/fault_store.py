@@ -8,7 +8,6 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node_base.core.fault_state import faults_message
-from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import from_json, pod_links, to_json
@@ -114,11 +113,7 @@ async def send_to(
                 return await client.set_faults(message)
         except UsageError as error:
             if is_connected:
-                reason = str(error).partition(" (this process serves")[0]
-                raise UsageError(
-                    f"{address} rejects the faults: {reason}; if an earlier release started this "
-                    f"cluster, {how_to_restart()}"
-                ) from None
+                raise UsageError(f"{address} rejects the faults: {error}") from None
         except (PodwireError, OSError):
             pass
         return []

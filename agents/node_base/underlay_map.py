@@ -77,9 +77,7 @@ class UnderlayEntry:
         return parse_mac(self.mac)
 
     def value(self) -> bytes:
-        # Nodes of releases before 0.3.0 reject unknown fields.
-        fields = {name: each for name, each in asdict(self).items() if each or name != "ip6"}
-        return json.dumps(fields, separators=(",", ":")).encode()
+        return json.dumps(asdict(self), separators=(",", ":")).encode()
 
     @classmethod
     def parse(cls, value: bytes) -> UnderlayEntry:

@@ -132,7 +132,7 @@ class Running(NamedTuple):
 def running_of(network: str, states: Sequence[SystemPodState]) -> Running:
     """Describe a cluster by what its nodes report."""
     places = dict.fromkeys((each["namespace"], each["name"]) for each in states)
-    return Running(network, places, not any("manifest" in each for each in states))
+    return Running(network, places, not any(each["manifest"] for each in states))
 
 
 def without_effect(
@@ -149,7 +149,7 @@ def without_effect(
         cause += f" {remedy}: {shlex.join(each['restart'])}"
         subject = "DaemonSet", each["name"], each["namespace"]
         yield Reason(NOT_APPLIED, cause, remedy, [each["restart"]], subject=subject)
-    ignored = ((x["namespace"], x["name"], text) for x in states for text in x.get("ignored", ()))
+    ignored = ((x["namespace"], x["name"], text) for x in states for text in x["ignored"])
     for namespace, name, setting in dict.fromkeys(ignored):
         yield ignored_setting(name, setting, ("DaemonSet", name, namespace))
 

@@ -97,7 +97,7 @@ class _Reader:
         for name, (clock, changes) in machines:
             offset_s = change_list.clock_offset(clock, reference)
             entries += change_list.of_machines(name, changes, offset_s)
-        faults = list(map(ActiveFault.from_json, status.get("topology", {}).get("faults", ())))
+        faults = list(map(ActiveFault.from_json, status["topology"]["faults"]))
         injected_at = status.get("fault_times", {})
         entries += change_list.of_faults(faults, injected_at)
         entries.sort(key=lambda entry: entry.change.time)

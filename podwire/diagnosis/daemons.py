@@ -87,14 +87,14 @@ async def with_changed_settings(
         if state is not None:
             nodes[name] = nodes[name].copy()
             nodes[name]["misconfigurations"] = state["misconfigurations"]
-            nodes[name]["system_pods"] = state.get("system_pods", [])
+            nodes[name]["system_pods"] = state["system_pods"]
 
     await asyncio.gather(*map(ask, names))
     return origin.with_facts(nodes=nodes).of_version(evidence.version)
 
 
 def _reports_mistake(state: NodeState) -> bool:
-    has_failed_pod = any("failure" in pod for pod in state.get("system_pods", ()))
+    has_failed_pod = any(pod["failure"] for pod in state["system_pods"])
     return has_failed_pod or bool(state["misconfigurations"])
 
 
@@ -147,7 +147,7 @@ async def ask_machine(
     transport: Connector,
     call: Callable[[NodeClient], Awaitable[T]],
 ) -> T | None:
-    """Return a machine's response; None if it has just failed, or runs an earlier release."""
+    """Return a machine's response; None if it has just failed."""
     for machine in machines_of(status):
         if machine["name"] != name:
             continue

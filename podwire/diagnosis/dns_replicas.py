@@ -80,6 +80,8 @@ def _dns_requests(evidence: Evidence, attempt: Attempt | None) -> list[tuple[Obj
         "services": [_with_only(obj, "spec") for obj in origin.all("Service")],
         "slices": [_with_only(obj, "endpoints") for obj in origin.all("EndpointSlice")],
         "config_map": None,
+        "files": {},
+        "undos": [],
         "standard": COREFILE.replace(DEFAULT_DOMAIN, evidence.cluster_domain),
         "domain": evidence.cluster_domain,
         "error": error,

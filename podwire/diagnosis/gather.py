@@ -177,7 +177,7 @@ def with_journal(evidence: Evidence, journal: ObjectJournal) -> Evidence:
 
 def _pod_range(planned: str, nodes: Mapping[str, NodeState]) -> str:
     """Return the cluster file's range of pods, unless the network has replaced it."""
-    reported = next((each["pod_ranges"] for each in nodes.values() if "pod_ranges" in each), [])
+    reported = next((each["pod_ranges"] for each in nodes.values() if each["pod_ranges"]), [])
     ranges = [each for each in reported if planned and (":" in each) == (":" in planned)]
     if not ranges or any(Prefix.parse_any(x).overlaps(Prefix.parse_any(planned)) for x in ranges):
         return planned
@@ -207,7 +207,7 @@ def evidence_of(
             hosts[name] = component["machine"]
     versions = versions_of(status)
     cidrs = {
-        4: (_pod_range(status.get("pod_cidr") or "", nodes), status.get("service_cidr") or ""),
+        4: (_pod_range(status["pod_cidr"], nodes), status["service_cidr"]),
         6: (_pod_range(status.get("pod_cidr6", ""), nodes), status.get("service_cidr6", "")),
     }
     pod_cidr, service_cidr = cidrs[4]
@@ -223,7 +223,7 @@ def evidence_of(
         pod_cidr=pod_cidr,
         service_cidr=service_cidr,
         ranges=ranges,
-        topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
+        topology=Topology.from_json(status["topology"]),
         objects=objects,
         api_error=api_error,
         dns_logs=logs,
@@ -263,9 +263,6 @@ def _split_states(
     all_states = dict(states)
     for component in status.get("stopped", ()):
         all_states[component["name"]] = why_down(component)
-    # The etcd of a release before 0.5.0 has no heartbeat, and some pod networks no session with it.
-    if not status["etcd"].get("responding", True) and not status["etcd"]["pid"]:
-        all_states["etcd"] = "its process is frozen or busy"
     nodes, silent = {}, {}
     for name, state in all_states.items():
         if isinstance(state, str):

@@ -55,7 +55,7 @@ class SampleMarker:
         return self._query_ids
 
     async def _mark_on(self, socket: str, plans: Sequence[PlannedProbe]) -> None:
-        # A node before 0.7.0 rejects the call, and prints the samples.
+        # A node that is down has no terminal to show the samples.
         with contextlib.suppress(PodwireError, OSError):
             try:
                 async with asyncio.timeout(MARK_TIMEOUT_S), NodeClient(socket) as node:

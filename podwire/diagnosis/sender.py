@@ -66,7 +66,7 @@ class Sender:
         self.marker = SampleMarker(status, transport)
         self._shows_next = shows_first
         self._machines = {machine["name"]: machine for machine in machines_of(status)}
-        topology = Topology.from_json(status.get("topology") or Topology().to_json())
+        topology = Topology.from_json(status["topology"])
         self._topology = topology
         self.nics = _nic_names(topology)
         self.routers = frozenset(router.name for router in topology.of_kind("router"))
@@ -75,7 +75,6 @@ class Sender:
         self._hosts = {name: node.get("machine", "") for name, node in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
         self._transport = transport
-        self._network = status["network"]
         self._is_supervised = status["supervisor"] is not None
         self._stack = contextlib.AsyncExitStack()
         self.nodes: dict[str, NodeClient] = {}
@@ -262,7 +261,7 @@ class Sender:
         clock, host = asyncio.get_running_loop().time, self._hosts[name]
         sent_at = clock()
         remote_time = await self.nodes[name].trace_arm_all(plans, timeout_s)
-        if host and remote_time is not None:
+        if host:
             known = self._offsets.get(host, Offset())
             self._offsets[host] = known.narrowed(sent_at, remote_time, clock())
 
@@ -287,12 +286,12 @@ def _nic_names(topology: Topology) -> frozenset[str]:
 
 def _has_several_paths(steps: Sequence[Step]) -> bool:
     """Return whether a probe took a route with several next hops."""
-    return any(step.get("next_hops") for step in steps)
+    return any(step["next_hops"] for step in steps)
 
 
 def _are_alike(outcomes: Sequence[ProbeOutcome], first_steps: Sequence[Step]) -> bool:
     """Return whether the steps of the first probe can represent those of all."""
-    times = [outcome.get("round_trip_s", 0.0) for outcome in outcomes]
+    times = [outcome["round_trip_s"] or 0.0 for outcome in outcomes]
     if max(times) - min(times) >= RETRANSMITTED_S:
         return False
     # ICMP errors are rate-limited, so after one, a missing answer is no difference.

@@ -184,8 +184,6 @@ class Targets(Directory):
 
     def _other_machine(self, wanted: Destination, name: str) -> Target | None:
         """Return a server or the gateway, which may have only IPv4; None for any other name."""
-        if "topology" not in self._status:
-            return None
         machines = Topology.from_json(self._status["topology"]).by_name
         if name not in machines:
             return None

@@ -62,7 +62,7 @@ _PADDING: Final = ("X-Podwire-Padding", "x" * 4000)
 
 async def with_tiers(prober: Prober, attempt: Attempt) -> Attempt:
     """Add the attempts of the servers behind an HTTP server, up to the one that fails."""
-    # Without the API or with nodes of a release before 0.4.0, the result is the one so far.
+    # Without the API, the result is the one so far.
     with contextlib.suppress(ApiUnreachableError):
         if not (attempt.backend or attempt.share or attempt.proxy or attempt.onward):
             attempt = await _with_partial_failure(prober, attempt)

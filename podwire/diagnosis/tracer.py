@@ -360,8 +360,8 @@ def _with_only(status: ClusterStatus, names: Container[str]) -> ClusterStatus:
     return {
         **status,
         "nodes": [node for node in status["nodes"] if node["name"] in names],
-        "clients": [client for client in status.get("clients", ()) if client["name"] in names],
-        "routers": [router for router in status.get("routers", ()) if router["name"] in names],
+        "clients": [client for client in status["clients"] if client["name"] in names],
+        "routers": [router for router in status["routers"] if router["name"] in names],
     }
 
 

@@ -141,7 +141,7 @@ class Walker:
     ) -> None:
         self._transport = transport
         self._stack = stack
-        topology = Topology.from_json(status.get("topology") or Topology().to_json())
+        topology = Topology.from_json(status["topology"])
         self.routers = frozenset(router.name for router in topology.of_kind("router"))
         # The receivers of frames by their addresses; "" for one that drops everything.
         self._names: dict[int, str] = {}

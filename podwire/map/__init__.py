@@ -10,7 +10,8 @@ The data takes this path from the cluster to a page::
 one poller while there are viewers, and streams to each of them the frames that the pure ``core``
 builds.  ``source`` and ``feeds`` connect the stream to servers.  ``protocol`` is a second stream,
 with the messages of the pod network's protocol, and ``packets`` a third, with the decoded packets
-of one interface.  ``trace_files`` writes single pictures to files.
+of one interface.  ``trace_files`` writes single pictures to files, and ``ui`` is the web server of
+``podwire ui``.
 
 ``app/`` has the JavaScript and the styles of the dashboard's Network page.  It is served as one
 tree with ``agents/apiserver/dashboard/app``, so a relative import may name a file of either one.

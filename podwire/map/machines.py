@@ -191,11 +191,10 @@ class WatchedMachine:
             self._is_urgent = True
         self.needs_complete = False
         state = await client.inspect(history=True)
-        if "history" in state:
+        if history := state["history"]:
             # The map shows the drops of the moment, which it has from the reports of traffic.
             # Only the diagnosis of an MTU needs older ones.
-            drops = state["history"]["drops"]
-            state["history"]["drops"] = [each for each in drops if each["reason"] == "too_big"]
+            history["drops"] = [each for each in history["drops"] if each["reason"] == "too_big"]
         return state
 
 

@@ -146,9 +146,9 @@ class Poller:
             self._start_tasks()
         if status["network"] != self._network:
             self._watch_objects(status["network"])
-        if self._rationing and status.get("topology") != self._topology:
+        if self._rationing and status["topology"] != self._topology:
             self._rationing.changed()
-        self._topology = status.get("topology")
+        self._topology = status["topology"]
         self._update_connections(status)
         interval_s = self._next_interval_s()
         self._counts.request(status)
@@ -469,7 +469,7 @@ class Poller:
             if is_status_due and not self._changed.is_set():
                 status_read_at = loop.time()
                 status = await self._read_status()
-                if status.get("topology") != self._topology:
+                if status["topology"] != self._topology:
                     break
         # Constant changes must not cause constant polls.
         cost_s = self._own_cost_s + self._responses_cost_s

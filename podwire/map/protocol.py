@@ -20,7 +20,7 @@ import yaml
 from podwire.agents import networks
 from podwire.diagnosis.gather import why_down
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.host.control.node import UNKNOWN_METHOD, NodeClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.net.faults import HANG, SLOW, LinkFault, ProcessFault
 from podwire.emulator.net.topology import ActiveFault, Machine, Topology
@@ -222,13 +222,8 @@ class ProtocolStream:
                     finally:
                         self._heard_at.pop(name, None)
             except (PodwireError, OSError) as error:
-                if UNKNOWN_METHOD in str(error):
-                    self._report_absence(
-                        name, "unsupported", f"{name} runs a release without events"
-                    )
-                else:
-                    state = "hung" if isinstance(error, TimeoutError) else "down"
-                    self._report_absence(name, state, f"{name} does not respond")
+                state = "hung" if isinstance(error, TimeoutError) else "down"
+                self._report_absence(name, state, f"{name} does not respond")
             await asyncio.sleep(INTERVAL_S)
 
     async def _subscribe(self, name: str, node: ComponentStatus) -> None:
@@ -302,9 +297,7 @@ def _describe_protocol(status: ClusterStatus) -> Json:
         description["isPassive"] = True
     # These report no events.
     participants = _participants(status)
-    others = [
-        each["name"] for each in status.get("routers", ()) if each["name"] not in participants
-    ]
+    others = [each["name"] for each in status["routers"] if each["name"] not in participants]
     if others:
         description["routers"] = others
     return description
@@ -317,7 +310,7 @@ def _participants(status: ClusterStatus) -> dict[str, ComponentStatus]:
 
 def _bgp_routers(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the routers that speak BGP, if that is the pod network's protocol."""
-    routers = status.get("routers")
+    routers = status["routers"]
     protocol_view = networks.find(status["network"]).protocol_view
     if not routers or protocol_view is None or protocol_view[0] != "BGP":
         return []

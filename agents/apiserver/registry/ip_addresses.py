@@ -1,7 +1,8 @@
 """Maintains the default ServiceCIDR, and an IPAddress for each cluster IP.
 
 A new Service and its IPAddress are written in one transaction.  Other changes follow the Service's
-write; ``repair`` completes interrupted ones and adds the objects that releases before 0.3.0 lacked.
+write; ``repair`` completes interrupted ones and adds the objects that releases before 0.3.0
+did not store.
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ class NamespaceLimits:
         return [entry.obj for key, entry in entries if key.startswith(start)]
 
     def _rules(self, resource: ResourceType, namespace: str) -> list[Object]:
-        """Without those of a release before 0.2.0 that would be refused today."""
+        """Omit the invalid ones that a release before 0.2.0 has stored."""
         found = self._stored(resource, namespace)
         return [obj for obj in found if not resource.strategy.validate(obj)]
 

@@ -60,7 +60,7 @@ class SuppliedObjects:
             return False
         if is_managed_by_user(stored) or metadata.get("deletionTimestamp"):
             return False
-        # Users can reset managedFields, and before 0.7.0 some of their edits left none.
+        # Users can reset managedFields, and objects stored before 0.7.0 may have none.
         manifest = self._manifests[resource.kind, namespace, name]
         is_same = all(stored.get(key) == manifest.get(key) for key in _CONTENT)
         return is_same and metadata.get("generation", 1) == 1

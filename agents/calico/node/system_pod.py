@@ -71,7 +71,7 @@ def environment_of(
     argv: Sequence[str], env: Mapping[str, str], settings: CalicoNetworkSettings
 ) -> Environment:
     """Read a container's variables; raises UsageError."""
-    # The DaemonSet of a cluster that was created before 0.7.0 does not describe its pools.
+    # A DaemonSet that was stored before 0.7.0 does not describe its pools.
     if tuple(argv) == COMMAND and CLUSTER_TYPE not in env:
         env = {**_variables(settings), "FELIX_VXLANMTUV6": env.get("FELIX_VXLANMTU", ""), **env}
     return read_environment(env, (pool.cidr for pool in settings.pools))

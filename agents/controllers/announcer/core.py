@@ -170,7 +170,7 @@ def plan_announcement(
     if current and (current["status"], current.get("message")) == (status, message):
         if annotations_of(service).get(ANNOUNCEMENT) == annotation:
             return Plan()
-        # A release before 0.4.0 wrote the condition, or a user has replaced the annotations.
+        # A release before 0.4.0 stored only the condition, or a user has replaced the annotations.
         return Plan((_patch(service, list(conditions), annotation=annotation),))
     condition = {
         "type": ANNOUNCED,
@@ -308,7 +308,6 @@ def _in_layer_2(
 
 def _layer_2_message(facts: Announcement) -> str:
     """Return the part of the condition that names the node which answers ARP."""
-    # The nodes of releases before 0.4.0 parse this text, and can be in the same cluster.
     text = _assigned_message(facts.node)
     if facts.interfaces:
         text += f" on {','.join(facts.interfaces)}"

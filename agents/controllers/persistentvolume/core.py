@@ -57,7 +57,7 @@ EVENTS: Final = (
     *("FailedBinding", "WaitForFirstConsumer", "ProvisioningFailed", "ProvisioningSucceeded"),
     *("Provisioning", "ExternalProvisioning", "ClaimLost"),
 )
-# The node with a volume's files.  Volumes from before 0.6.0 lack it, and keep their files.
+# The node with a volume's files.  Volumes stored before 0.6.0 lack it, and keep their files.
 PROVISIONED_ON: Final = "local.path.provisioner/selected-node"
 
 

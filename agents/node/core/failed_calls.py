@@ -86,6 +86,8 @@ def _described(record: CallRecord, log: CallLog) -> FailedCall:
         "error": "",
         "address": "",
         "port": 0,
+        "name_server": "",
+        "is_absolute": False,
         "failures": record.failures,
         "failed_probes": record.failed_probes,
         "first_age_s": now - record.failing_since,

@@ -144,7 +144,7 @@ class FaultMeter:
             if not fault.involves_pods:
                 self._at_nics.setdefault(fault.explained_impairment, []).append(tally)
 
-    def report(self) -> NodeTallies:
+    def report(self, noticed_at: float) -> NodeTallies:
         """Return the tallies, in which the packets that still wait for ARP are stranded too."""
         tallies = [each.copy() for each in self._tallies.values()]
         kernel, root = self._kernel, self._kernel.root
@@ -160,6 +160,7 @@ class FaultMeter:
             "tallies": [each.to_json() for each in tallies],
             "addresses": addresses,
             "exec_probes": [*map(_name_of, self.ownership.probes.connections())],
+            "noticed_at": noticed_at,
         }
 
     def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemPodState:
     """Describe one of a node's system pods."""
     start = pods.last_start(system)
+    manifest = pods.manifest_of(system)
     state: SystemPodState = {
         "namespace": system.namespace,
         "name": system.name,
@@ -29,9 +30,15 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         "pod": start.pod.name if start else "",
         "restart": system.restart(),
         "unapplied": [],
+        "config_map": "",
+        "read": {},
+        "ignored": [],
+        "overruled": [],
+        "failure": None,
+        "create": [],
+        "manifest": manifest,
+        "is_awaited": bool(manifest) and not pods.has_network.is_set(),
     }
-    if manifest := pods.manifest_of(system):
-        state["manifest"], state["is_awaited"] = manifest, not pods.has_network.is_set()
     if start is None:
         state["create"] = (
             ["kubectl", "apply", "-f", manifest]

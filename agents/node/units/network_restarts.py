@@ -121,7 +121,7 @@ class NetworkRestarts:
                 nodes = tuple(
                     self._entry(each) for each in status["nodes"] if each["name"] not in others
                 )
-                listed = {each["ip"] for each in (*status["nodes"], *status.get("clients", ()))}
+                listed = {each["ip"] for each in (*status["nodes"], *status["clients"])}
                 self._known = listed
                 if wanted <= listed:
                     break

@@ -285,7 +285,7 @@ class WeaveNode(NodeNetwork):
         config = self._machine.config
         is_full_mesh = config.topology.graph is None
         self._mesh.expected = len(others) if is_full_mesh else 0
-        # Other machines know different nodes, and may run a release that collects no records.
+        # Other machines know different nodes.
         if is_full_mesh and config.has_local_peers and not config.cluster_range:
             members = [peer_name(node) for node in self._nodes]
             self._mesh.collect_first_records(frozenset(members), members[0])

@@ -35,7 +35,10 @@ class TypedClient:
 
 
 class ServerStatus(TypedDict):
-    """The status of the embedded etcd or of a separately started control plane."""
+    """The status of the embedded etcd or of a separately started control plane.
+
+    Each of the two servers sends only its own fields.
+    """
 
     # etcd: why it rejects writes.
     faults: NotRequired[list[str]]

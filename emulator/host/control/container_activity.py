@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NotRequired, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Listener
@@ -28,8 +28,9 @@ class FailedCall(TypedDict):
     # Whether another container may have made it: a pod's real programs share their records.
     is_shared: bool
     # Of a lookup: the server of its last query, and whether it has tried no search domain.
-    name_server: NotRequired[str]
-    is_absolute: NotRequired[bool]
+    # A connection has "" and False.
+    name_server: str
+    is_absolute: bool
 
 
 class ContainerActivity(TypedDict):
@@ -42,11 +43,11 @@ class ContainerActivity(TypedDict):
     # Of the run that has exited, or else of the current one; "" if that has printed nothing.
     last_line: str
     last_line_age_s: float
-    # Of any output, also an indented or unfinished line; nodes before 0.6.0 do not report it.
-    output_age_s: NotRequired[float]
-    # The start of the output after the last newline; also missing before 0.6.0.
-    unfinished_line: NotRequired[str]
-    # The pod's listeners when a probe last killed the container, if one has.
-    last_listeners: NotRequired[list[Listener]]
+    # Of any output, also an indented or unfinished line.
+    output_age_s: float
+    # The start of the output after the last newline.
+    unfinished_line: str
+    # The pod's listeners when a probe last killed the container; None if none has.
+    last_listeners: list[Listener] | None
     # Newest first.
     failed_calls: list[FailedCall]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
@@ -22,8 +22,8 @@ class PodResolver(TypedDict):
     original: str
     # What hostAliases or a user added to /etc/hosts: the line's number, the address and a name.
     hosts: list[tuple[int, str, str]]
-    # Only in a request: the journal's time since which the first pod has these settings, if known.
-    settings_time: NotRequired[float | None]
+    # The journal's time since which the first pod has these settings; only a request may know it.
+    settings_time: float | None
 
 
 class ConfigFile(TypedDict):
@@ -58,13 +58,13 @@ class DnsRequest(TypedDict):
     # The replica's ConfigMap, if it has one, and the Corefile that clusters start with.
     config_map: dict[str, Any] | None
     standard: str
-    # Releases before 0.4.0 omit the rest.  The error of the name's real lookup, or "".
-    error: NotRequired[str]
+    # The error of the name's real lookup, or "".
+    error: str
     # The other files by their paths, and the undos, the newest and smallest first.
-    files: NotRequired[dict[str, ConfigFile]]
-    undos: NotRequired[list[ConfigUndo]]
+    files: dict[str, ConfigFile]
+    undos: list[ConfigUndo]
     # The kubelets' cluster domain, in which the Services must have their names.
-    domain: NotRequired[str]
+    domain: str
 
 
 class DnsAnswer(TypedDict):
@@ -80,7 +80,7 @@ class DnsAnswer(TypedDict):
     # The address to which a query is forwarded, or "".
     upstream: str
     # The name that a rewrite rule makes of the question, or "".
-    rewritten: NotRequired[str]
+    rewritten: str
 
 
 class DnsCapture(TypedDict):
@@ -104,11 +104,10 @@ class DnsReview(TypedDict):
     # What is wrong with the replica or its Corefile, and whether its answers already show it.
     reason: Reason | None
     is_in_effect: bool
-    # Releases before 0.4.0 omit the rest.
-    captures: NotRequired[list[DnsCapture]]
-    # Only for a name that is not a Service's: whether the Corefile is meant to serve it, and the
-    # newest change that has altered the answer.
-    is_served: NotRequired[bool]
-    former: NotRequired[Reason | None]
-    # The running server's settings without effect; releases before 0.7.0 omit them.
-    ignored: NotRequired[list[str]]
+    captures: list[DnsCapture]
+    # For a name that is not a Service's: whether the Corefile is meant to serve it, and the newest
+    # change that has altered the answer.  Otherwise False and None.
+    is_served: bool
+    former: Reason | None
+    # The running server's settings without effect.
+    ignored: list[str]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict
+from typing import TypedDict
 
 
 class SentFlow(TypedDict):
@@ -21,7 +21,7 @@ class SentFlow(TypedDict):
     # Whether the client stands for a program on the host.
     is_from_host: bool
     # Whether the client is an exec probe, whose replies another node takes for the user's.
-    is_probe: NotRequired[bool]
+    is_probe: bool
     # For a fault on pods: whether its sides fit the packets to the server, and those from it.
     forward: bool
     backward: bool
@@ -40,7 +40,7 @@ class FaultTally(TypedDict):
     # The user's packets that had no route or no neighbor, by destination.
     stranded: dict[str, int]
     # The part of ``packets`` whose clients are pods on other nodes, by the connection's name.
-    remote: NotRequired[dict[str, int]]
+    remote: dict[str, int]
     # Whether a fault on pods has matched the cluster's IP packets, such as a kubelet's probes.
     has_probes: bool
     # What the user's programs have sent while ``packets`` was 0, and whether that is all.
@@ -55,6 +55,6 @@ class NodeTallies(TypedDict):
     # The addresses on the node, each with the key of its pod, or "" for the node's own.
     addresses: dict[str, str]
     # The names of the latest connections that the node's exec probes have opened.
-    exec_probes: NotRequired[list[str]]
+    exec_probes: list[str]
     # When the node last noticed a request of the user's while it was watching for one, or 0.
-    noticed_at: NotRequired[float]
+    noticed_at: float

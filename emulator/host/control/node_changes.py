@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, NotRequired, TypedDict
+from typing import NamedTuple, TypedDict
 
 
 class KernelEffect(TypedDict):
@@ -20,8 +20,8 @@ class KernelEffect(TypedDict):
     # As the tool that shows it prints it; "" before an addition and after a removal.
     before: str
     after: str
-    # The namespace, if it is not that of the command, as for the other end of a veth.
-    netns: NotRequired[str]
+    # The namespace, if it is not that of the command, as for the other end of a veth; else "".
+    netns: str
 
 
 class NodeChange(TypedDict):
@@ -38,9 +38,9 @@ class NodeChange(TypedDict):
     daemon: str
     command: list[str]
     # The job or container that ran it, as ``ps`` shows it there; 0 if it ran in the foreground.
-    pid: NotRequired[int]
-    # Only if that is a job of the machine's own shell: whether it is still running.
-    is_job_running: NotRequired[bool]
+    pid: int
+    # Whether it is still running; None unless it is a job of the machine's own shell.
+    is_job_running: bool | None
     effects: list[KernelEffect]
     # False if nothing is left of it, because a daemon or a later command has restored the state.
     is_in_effect: bool

@@ -13,8 +13,9 @@ class NodeStatus(TypedDict):
 
     name: str
     # The name of its Node object; "" for a machine that has none.
-    node_name: NotRequired[str]
+    node_name: str
     ip: str
+    # Only with IPv6, because ``podwire status -o json`` prints the status of a separate node.
     ip6: NotRequired[str]
     # Its entry in the topology.
     machine: dict[str, object]
@@ -47,10 +48,6 @@ class NodeAddress(NamedTuple):
     carrier_port: int
     ip6: str = ""
 
-    def to_wire(self) -> tuple[object, ...]:
-        """Return the fields for a call; nodes of earlier releases do not take ``ip6``."""
-        return self if self.ip6 else self[:-1]
-
 
 class Namespace(TypedDict):
     """A network namespace."""
@@ -58,7 +55,7 @@ class Namespace(TypedDict):
     name: str
     addresses: list[str]
     devices: list[str]
-    # The devices that are administratively down; nodes of earlier releases omit the key.
+    # The devices that are administratively down.
     down: list[str]
 
 
@@ -122,20 +119,20 @@ ExecOutput = Output | InputTaken | InputWanted | Prompt | EditRequest | Exit
 
 
 class CaptureChunk(TypedDict):
-    """A part of a pcapng file."""
+    """A part of a pcapng file; only the first one, the file's header, has the optional fields."""
 
     data: bytes
     packets: int
     # The total of frames that were lost because the caller was slow.
     dropped: int
-    # In the first chunk: a description of the interface.
-    listening: NotRequired[str]
-    # With it, except from releases before 0.6.0: the UDP ports of the namespace's VXLAN devices.
-    vtep_ports: NotRequired[list[int]]
-    # In the first chunk of a NIC: the emulated port whose packets it sends as real VXLAN.
-    vxlan_port: NotRequired[int]
     # The device was removed; no chunk follows.
-    gone: NotRequired[bool]
+    gone: bool
+    # A description of the interface.
+    listening: NotRequired[str]
+    # The UDP ports of the namespace's VXLAN devices.
+    vtep_ports: NotRequired[list[int]]
+    # Only of a NIC: the emulated port whose packets it sends as real VXLAN.
+    vxlan_port: NotRequired[int]
 
 
 class PlannedProbe(TypedDict):
@@ -157,9 +154,10 @@ class ProbeOutcome(TypedDict):
     ok: bool
     text: str
     answered: bool
-    round_trip_s: NotRequired[float]
+    # None unless an answer was timed.
+    round_trip_s: float | None
     # "refused", "not-sent", or "" for any other result.
-    failure: NotRequired[str]
+    failure: str
 
 
 class LookupOutcome(TypedDict):
@@ -177,9 +175,9 @@ class LookupOutcome(TypedDict):
     question: str
     duration_s: float
     # The IP versions in which the name has addresses, in the order in which programs try them.
-    versions: NotRequired[list[int]]
+    versions: list[int]
     # Whether the resolver has used TCP, because of ``use-vc`` or a truncated response.
-    is_tcp: NotRequired[bool]
+    is_tcp: bool
 
 
 class RequestOutcome(TypedDict):
@@ -188,13 +186,13 @@ class RequestOutcome(TypedDict):
     result: str
     text: str
     status: int
-    # Only of a failed handshake: OpenSSL's reason code, and why it distrusts the certificate.
-    tls_reason: NotRequired[str]
-    verify_message: NotRequired[str]
-    # Only of a response: its header Location, the start of its body, and its certificate's names.
-    location: NotRequired[str]
-    body: NotRequired[str]
-    certificate_names: NotRequired[list[str]]
+    # Of a failed handshake: OpenSSL's reason code, and why it distrusts the certificate; else "".
+    tls_reason: str
+    verify_message: str
+    # The header Location, the start of the body, and the certificate's names; empty on a failure.
+    location: str
+    body: str
+    certificate_names: list[str]
 
 
 # A scheme, a host and a path.
@@ -266,8 +264,8 @@ class Step(TypedDict):
     # Whether a bridge sent the frame to all of its ports; ``device`` is the port of its addressee,
     # or the bridge if that is not on this machine.
     floods: bool
-    # Whether this is such a frame's copy for another port.  Releases before 0.4.0 do not report it.
-    is_copy: NotRequired[bool]
+    # Whether this is such a frame's copy for another port.
+    is_copy: bool
 
 
 class PodReport(TypedDict):
@@ -299,9 +297,9 @@ class ContainerReport(TypedDict):
 
     state: ContainerState
     container: str
-    # How often the run has received SIGTERM.
+    # How often the run has received SIGTERM; only once it has.
     signals: NotRequired[int]
-    # In a run's first report: its Kubernetes variables, and the files of its service account.
+    # Only in a run's first report: its Kubernetes variables, and the files of its service account.
     variables: NotRequired[dict[str, str]]
     account: NotRequired[dict[str, str]]
     # Also the text of its /etc/resolv.conf and /etc/hosts, by path.

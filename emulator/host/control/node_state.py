@@ -31,8 +31,6 @@ class Device(TypedDict):
     carrier: bool
     mac: str
     mtu: int
-    # Only of a VXLAN device: the largest MTU that its lower device allows.
-    mtu_limit: NotRequired[int]
     addresses: list[str]
     # The bridge of which it is a port, or "".
     master: str
@@ -44,7 +42,7 @@ class Device(TypedDict):
     qdisc_effect: str
     # Whether clients would notice it; a short delay or a generous rate limit is no fault.
     qdisc_impairs: bool
-    qdisc_loses: NotRequired[bool]
+    qdisc_loses: bool
     # The VNI and UDP port of a VXLAN device; 0 for others.
     vni: int
     port: int
@@ -97,8 +95,8 @@ class Listener(TypedDict):
     protocol: str
     address: str
     port: int
-    # Only of a socket on ``::`` that does not accept IPv4.
-    v6only: NotRequired[bool]
+    # Whether it is a socket on ``::`` that does not accept IPv4.
+    v6only: bool
 
 
 class Anomaly(TypedDict):
@@ -135,14 +133,12 @@ class NamespaceState(TypedDict):
     routes: list[Route]
     neighbours: list[Neighbour]
     fdb: list[ForwardingEntry]
-    # Including those of real programs, whose ``v6only`` is unknown.
+    # Including those of real programs, whose ``v6only`` is unknown and reported as False.
     listeners: list[Listener]
-    # Nodes before 0.5.0 report real programs here instead, and only in a cluster with IPv6.
-    real_listeners: NotRequired[list[Listener]]
     # Whether it is a pod with rules that can send connections to another port, as for a sidecar.
     redirects: bool
     # Whether a command in a shell has added an iptables rule.
-    has_user_rules: NotRequired[bool]
+    has_user_rules: bool
     # The number of dropped packets, by ``DropReason``.
     drops: dict[str, int]
     # The numeric sysctls that have been set.
@@ -153,14 +149,18 @@ class NamespaceState(TypedDict):
     anomalies: list[Anomaly]
     filtered: list[FilteredTraffic]
     # The addresses that the cluster file or the CNI plugin has assigned, also if they are lost.
-    assigned: NotRequired[list[str]]
+    assigned: list[str]
     # What differs from the cluster file, the CNI plugin's work or the kernel's defaults, and what
     # nothing wants; the node's ``mismatches`` are not repeated.  Most deviations are harmless.
-    deviations: NotRequired[list[Mismatch]]
+    deviations: list[Mismatch]
 
 
 class Session(TypedDict):
-    """A daemon's relationship with a peer: a BGP session, a gossip member, a lease."""
+    """A daemon's relationship with a peer: a BGP session, a gossip member, a lease.
+
+    The optional fields belong to one protocol each.  ``podwire status -o json`` prints BGP sessions
+    as they are, so these must not have the fields of other protocols.
+    """
 
     daemon: str
     # "BGP", "BFD", "lease", "gossip", "mesh", "API" or "etcd".
@@ -204,9 +204,9 @@ class MemberList(TypedDict):
     left: list[str]
     unknown: list[str]
     # Whether the node relays packets around broken links while the daemon works.
-    relays: NotRequired[bool]
+    relays: bool
     # The subnets that the node still claims, although another member keeps them.
-    lost_subnets: NotRequired[list[str]]
+    lost_subnets: list[str]
 
 
 class Outage(TypedDict):
@@ -236,9 +236,9 @@ class DroppedFlow(TypedDict):
     first: float
     last: float
     # The latest ones, oldest first, without the drops during this node's own probes.
-    outages: NotRequired[list[Outage]]
+    outages: list[Outage]
     # The NIC for which received frames were too large, so that it sent no error; or "".
-    arrived_at: NotRequired[str]
+    arrived_at: str
 
 
 class Mismatch(TypedDict):
@@ -267,16 +267,16 @@ class Mismatch(TypedDict):
     # Why the daemon could not install it, or how a sysctl harms in any case; or "".
     reason: str
     # The device that it belongs to, or "".
-    device: NotRequired[str]
-    # The table of a foreign route, or of a wanted one that is not in the main table.
-    table: NotRequired[str]
-    # Only if the traffic that needs it is not that of all pods: "node-addresses", or the
-    # "host-ports" or the "egress" of ``pod``.
-    affects: NotRequired[str]
-    # Only of a "shadow": the prefix whose packets it takes, if it takes those of all sources.
-    diverted: NotRequired[str]
-    # Only of a "shadow" that is an ip rule: the route that packets take in the rule's table.
-    table_route: NotRequired[str]
+    device: str
+    # The table of a foreign route, or of a wanted one that is not in the main table; else "".
+    table: str
+    # The traffic that needs it: "" for that of all pods, "node-addresses", or the "host-ports" or
+    # the "egress" of ``pod``.
+    affects: str
+    # Of a "shadow" that takes the packets of all sources: the prefix that they go to; else "".
+    diverted: str
+    # Of a "shadow" that is an ip rule: the route that packets take in the rule's table; else "".
+    table_route: str
 
 
 class AddressRouting(TypedDict):
@@ -337,12 +337,11 @@ class Blocked(TypedDict):
     # Such as "BGP" or "flannel's VXLAN".
     purpose: str
     # The ``Session.protocol`` of the sessions that need it, if there are any.
-    session: NotRequired[str]
-    # What fails without it: "pods", "forwarding", "routes", "api", "kubelet", "node-ports", or
-    # "transit" for what a router forwards.
+    session: str
+    # What fails without it: "pods", "forwarding", "routes", "api", "kubelet", "node-ports",
+    # "clients" for the API server or etcd at this node's address, or "transit" for what a router
+    # forwards.
     affects: str
-    # With "node-ports": the port is that of the API server or etcd, which has this node's address.
-    is_for_server: NotRequired[bool]
     protocol: str
     port: int
     # "in", "out" or "forward".
@@ -362,8 +361,9 @@ class DaemonFault(TypedDict):
     state: str
     delay_s: float
     # The file that has made it exit, with the reason; with ``has_last_words``, its last message.
-    failure: NotRequired[str]
-    has_last_words: NotRequired[bool]
+    # It is "" if the daemon has not exited by itself.
+    failure: str
+    has_last_words: bool
 
 
 class ImpairedLink(TypedDict):
@@ -373,7 +373,7 @@ class ImpairedLink(TypedDict):
     # A predicate, such as "is cut".
     effect: str
     loss: float
-    delays: NotRequired[bool]
+    delays: bool
 
 
 class Misconfigured(TypedDict):
@@ -386,10 +386,9 @@ class Misconfigured(TypedDict):
     is_local: bool
     needs_failed_session: bool
     command: list[str]
-    restart: NotRequired[list[str]]
-    further_commands: NotRequired[list[list[str]]]
-    # Nodes before 0.7.0 omit this field.
-    unless_routed_to: NotRequired[str]
+    restart: list[str]
+    further_commands: list[list[str]]
+    unless_routed_to: str
 
 
 class SystemPodState(TypedDict):
@@ -406,21 +405,21 @@ class SystemPodState(TypedDict):
     # A clause for each field of its ConfigMap that has changed since the pod started, as far as the
     # kubelet knows: it reads volumes again once a minute, and variables only for a restart.
     unapplied: list[str]
-    # That ConfigMap's name, and the keys as the pod has read them; nodes before 0.7.0 omit both.
-    config_map: NotRequired[str]
-    read: NotRequired[dict[str, str | None]]
-    # Each setting of the pod without effect, with what happens instead; nodes before 0.7.0 omit it.
-    ignored: NotRequired[list[str]]
+    # That ConfigMap's name, and the keys as the pod has read them; both are empty if it has not.
+    config_map: str
+    read: dict[str, str | None]
+    # Each setting of the pod without effect, with what happens instead.
+    ignored: list[str]
     # The settings that the cluster's state keeps from applying, each with what to do.
-    overruled: NotRequired[list[Reason]]
-    # Only if it rejects its settings; the cause is a clause.
-    failure: NotRequired[Reason]
-    # Only without a pod on this node: the command that installs the DaemonSet.
-    create: NotRequired[list[str]]
-    # Only if the user installs it: the URL of upstream's manifest, and whether none of its pods has
-    # run since the node booted.
-    manifest: NotRequired[str]
-    is_awaited: NotRequired[bool]
+    overruled: list[Reason]
+    # Why it rejects its settings, if it does; the cause is a clause.
+    failure: Reason | None
+    # The command that installs the DaemonSet; empty if it has a pod on this node.
+    create: list[str]
+    # If the user installs it: the URL of upstream's manifest, and whether none of its pods has run
+    # since the node booted.  Otherwise "" and False.
+    manifest: str
+    is_awaited: bool
 
 
 class SharedSettings(TypedDict):
@@ -453,11 +452,11 @@ class Conversation(TypedDict):
     packets: int
     bytes: int
     drops: int
-    # Those of the packets that the server sent; older nodes do not report it.
-    replies: NotRequired[int]
+    # Those of the packets that the server sent.
+    replies: int
     # The TCP connections that the server refused, and those whose clients gave up on a response.
-    refused: NotRequired[int]
-    abandoned: NotRequired[int]
+    refused: int
+    abandoned: int
 
 
 class ForeignCni(TypedDict):
@@ -503,13 +502,13 @@ class NodeHistory(TypedDict):
     now: float
     drops: list[DroppedFlow]
     # The start and the end of each period in which it sent or traced probes.
-    probed: NotRequired[list[tuple[float, float]]]
-    unanswered: NotRequired[list[UnansweredConnection]]
-    lapses: NotRequired[list[LapseRecord]]
-    containers: NotRequired[list[ContainerActivity]]
+    probed: list[tuple[float, float]]
+    unanswered: list[UnansweredConnection]
+    lapses: list[LapseRecord]
+    containers: list[ContainerActivity]
     # When the last injected fault ended; ``now`` while one is active, and 0 if there was none.
-    faulty_until: NotRequired[float]
-    changes: NotRequired[list[NodeChange]]
+    faulty_until: float
+    changes: list[NodeChange]
 
 
 class Bypassed(TypedDict):
@@ -525,51 +524,55 @@ class NodeState(VersionState):
     """A node or client at one moment, with the kernel's state of the primary IP version."""
 
     name: str
-    # Only in a cluster with IPv6: the state for "4" and "6", as far as the cluster has them.
-    versions: NotRequired[dict[str, VersionState]]
+    # The state for "4" and "6", as far as the cluster has them; empty in a cluster without IPv6.
+    versions: dict[str, VersionState]
     # The state of each unit, as ``systemctl`` shows it.
     daemons: dict[str, str]
     proxy: ProxyState
     # For each node that is not directly reachable, the first relay on the path to it.
     detours: dict[str, str]
     # Why the daemon has chosen a detour, by peer.
-    detour_reasons: NotRequired[dict[str, str]]
+    detour_reasons: dict[str, str]
     # The links that this node's daemon reports as broken, by peer; see ``LINK_PROBLEMS``.
-    link_problems: NotRequired[dict[str, str]]
-    # Only if its pod network relays packets for the nodes' own addresses.
-    address_routing: NotRequired[AddressRouting]
-    member_list: NotRequired[MemberList]
+    link_problems: dict[str, str]
+    # None unless its pod network relays packets for the nodes' own addresses.
+    address_routing: AddressRouting | None
+    # None unless its pod network keeps a list of all members.
+    member_list: MemberList | None
     daemon_faults: list[DaemonFault]
     links: list[ImpairedLink]
     misconfigurations: list[Misconfigured]
-    system_pods: NotRequired[list[SystemPodState]]
-    # Only if they differ from the cluster file's: the ranges from which pods get addresses.
-    pod_ranges: NotRequired[list[str]]
+    system_pods: list[SystemPodState]
+    # The ranges from which pods get addresses; empty if they are those of the cluster file.
+    pod_ranges: list[str]
     # Those that the node's daemons reach over the emulated network.
-    servers: NotRequired[list[ControlServer]]
-    shared_settings: NotRequired[list[SharedSettings]]
-    balancer: NotRequired[BalancerSettings]
+    servers: list[ControlServer]
+    shared_settings: list[SharedSettings]
+    balancer: BalancerSettings
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool
     dns_port: PortImpairment
-    resolvers: NotRequired[list[PodResolver]]
-    # Only if it has a kubelet: the domain in the search path of its pods.
-    cluster_domain: NotRequired[str]
-    # Only if its CNI configuration cannot be read: the error, which names the file.
-    cni_error: NotRequired[str]
-    # Only if it has no CNI configuration: the file that its pod network installs.
-    missing_cni_file: NotRequired[str]
-    foreign_cni: NotRequired[ForeignCni]
-    # Only if its /etc/resolv.conf has no name server: the address that belongs there.
-    missing_name_server: NotRequired[str]
+    resolvers: list[PodResolver]
+    # The domain in the search path of its pods; "" without a kubelet.
+    cluster_domain: str
+    # Why its CNI configuration cannot be read, with the name of the file; None if it can.
+    cni_error: str | None
+    # If it has no CNI configuration: the file that its pod network installs; else None.
+    missing_cni_file: str | None
+    foreign_cni: ForeignCni | None
+    # If its /etc/resolv.conf has no name server: the address that belongs there; else "".
+    missing_name_server: str
     # The names of its pods by those of their network namespaces, as the kubelet knows them.
-    pod_names: NotRequired[dict[str, str]]
-    # Only if it was requested.
-    history: NotRequired[NodeHistory]
+    pod_names: dict[str, str]
+    # None unless it was requested.
+    history: NodeHistory | None
 
 
 class ProtocolEvent(TypedDict, total=False):
-    """An event of a routing protocol; docs/status.md lists the fields of each ``kind``."""
+    """An event of a routing protocol, as users read it in the protocol stream.
+
+    Each ``kind`` has only the fields that docs/status.md lists for it.
+    """
 
     t: Required[float]
     kind: Required[str]

@@ -4,7 +4,7 @@ A pod network answers in ``NodeNetwork.reasons``.  ``agents/node/control/failure
 lists the other daemons that are asked.  Diagnosis turns a ``Reason`` into a ``Finding``.
 
 Both records travel between processes as JSON lists, whose receiver passes each item to the
-constructor.  A new field would therefore break the clients of earlier releases.
+constructor.
 """
 
 from __future__ import annotations

@@ -137,5 +137,5 @@ class RoutingState(NamedTuple):
             tuple(Subnet(**each) for each in message["subnets"]),
             tuple(Route(**each) for each in message["routes"]),
             tuple(Session(**each) for each in message["sessions"]),
-            tuple(message.get("stopped_daemons", ())),  # nodes before 0.7.0 omit this field
+            tuple(message["stopped_daemons"]),
         )

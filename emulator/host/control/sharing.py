@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from typing import TYPE_CHECKING, Any, Final, TypedDict, cast
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.control_methods import SharingMethod
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
 
 if TYPE_CHECKING:
@@ -51,15 +49,13 @@ class SharingClient(TypedClient):
     async def deadline(self) -> float:
         """Return the time by which a change must arrive, on the supervisor's monotonic clock.
 
-        Raises TimeoutError.  Releases before 0.3.0 have no deadlines.
+        Raises TimeoutError.
         """
         started_at = time.monotonic()
         self.outcome = "; nothing was changed"
         try:
             async with asyncio.timeout(CHANGE_TIMEOUT_S):
                 clock = await self._call(SharingMethod.CLOCK)
-        except UsageError:
-            return math.inf
         except TimeoutError:
             raise linux.error(linux.ETIMEDOUT, f"no response{self.outcome}") from None
         return float(clock) + CHANGE_TIMEOUT_S - (time.monotonic() - started_at)

@@ -1,6 +1,7 @@
 """The status document of a cluster, as a supervisor sends and ``podwire status -o json`` prints it.
 
-Clusters of older releases, and components that were started separately, lack some fields.
+Users read this document, and it has a field only where that applies.  For example, components that
+were started separately lack those that only a supervisor knows.
 """
 
 from __future__ import annotations
@@ -183,25 +184,26 @@ class ClusterStatus(TypedDict):
     service_cidr6: NotRequired[str]
     # Such as "8000-8999"; only if it is not Kubernetes' default.
     node_port_range: NotRequired[str]
-    # The time without a heartbeat after which a node becomes NotReady.
+    # Only with a supervisor: the time without a heartbeat after which a node becomes NotReady.
     not_ready_after_s: NotRequired[float]
     # About settings that may not do what the user expects; only if there are any.
     warnings: NotRequired[list[str]]
     # None if the components were started separately.
     supervisor: SupervisorStatus | None
+    # Not in virtual time.
     ends_at: NotRequired[str | None]
     ends_with_pid: NotRequired[int | None]
     etcd: ComponentStatus
     controlplane: ComponentStatus
     nodes: list[ComponentStatus]
-    clients: NotRequired[list[ComponentStatus]]
-    routers: NotRequired[list[ComponentStatus]]
+    clients: list[ComponentStatus]
+    routers: list[ComponentStatus]
     # Only in a cluster on many machines: this machine's name, and all machines, from the first.
     machine: NotRequired[str]
     machines: NotRequired[list[MachineStatus]]
     # ``Topology.to_json()``, and its links.
-    topology: NotRequired[dict[str, Any]]
-    links: NotRequired[list[dict[str, Any]]]
+    topology: dict[str, Any]
+    links: list[dict[str, Any]]
     # The Unix time at which each active fault was injected, by its description; only with faults.
     fault_times: NotRequired[dict[str, float]]
     # Only without a supervisor, after an outage: the seconds since the last one; 0 during one.
@@ -218,7 +220,7 @@ class ClusterStatus(TypedDict):
 
 def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines with an emulated kernel: nodes, clients, then routers."""
-    return [*status["nodes"], *status.get("clients", ()), *status.get("routers", ())]
+    return [*status["nodes"], *status["clients"], *status["routers"]]
 
 
 def outages_of(status: ClusterStatus) -> dict[str, Outage]:

@@ -279,7 +279,7 @@ class ImageStore:
         part.replace(final)
         for each in self._records():
             if each.path != final and each.has_name(image.reference):
-                each.path.unlink()  # the same name in the spelling of a release before 0.3.0
+                each.path.unlink()  # the same name, as a release before 0.3.0 stored it
 
     def _keep_second_spellings(self) -> None:
         """Store an image that has lost its name (see ``_by_name``) under its digest."""

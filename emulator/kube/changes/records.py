@@ -41,11 +41,11 @@ class ObjectChange(TypedDict):
     # would reject them today.
     is_partial: bool
     # True for the deletion of an object that a controller replaces, such as a Deployment's pod.
-    is_replaced: NotRequired[bool]
+    is_replaced: bool
     # The addresses and node ports that a Service had before the write, and that ``before`` lacks:
     # those of its load balancer, and those that ``with_recreatable_objects`` has removed.
-    held: NotRequired[list[str | int]]
-    # Only of a deletion: the ``prerequisites`` of the object, which a reader of the journal adds.
+    held: list[str | int]
+    # Not sent by the journal: its reader adds the ``prerequisites`` of a deleted object.
     needs: NotRequired[list[Object]]
 
 

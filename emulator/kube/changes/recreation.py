@@ -51,7 +51,7 @@ def with_recreatable_objects(
         if key_of(deleted)[:2] == ("", "Service"):
             removed = [value for value in _allocated(deleted) if value not in _allocated(before)]
             if removed:
-                adapted["held"] = [*change.get("held", ()), *removed]
+                adapted["held"] = [*change["held"], *removed]
         result.append(adapted)
 
     absent = restorable(result, current)

@@ -22,6 +22,5 @@ Each line imports only those below it:
 - ``model``: evidence, attempts and findings.
 
 Decisions see one IP version at a time (``model/families.py``).  They use fields, such as a drop's
-``DropOrigin``.  Text is matched only where upstream defines it, as in Events and CoreDNS's log, and
-for the components of releases before 0.3.0 (``packets/earlier_releases.py``).
+``DropOrigin``.  Text is matched only where upstream defines it, as in Events and CoreDNS's log.
 """

@@ -77,7 +77,7 @@ class Lookups(Phase):
             search=tuple(outcome["search"]),
             duration_s=outcome["duration_s"],
             question=outcome["question"].rstrip(".") if outcome["source"] == "dns" else "",
-            versions=tuple(outcome.get("versions", ())),
+            versions=tuple(outcome["versions"]),
         )
 
     async def _wait_for_dns_pods(self, outcome: LookupOutcome, resolve: Resolve) -> LookupOutcome:
@@ -186,7 +186,7 @@ class Lookups(Phase):
             return []
         send = partial(self.sender.send, "lookup", timeout_s=timeout_s)
         # A resolver that uses TCP depends on the connection, so a SYN represents its queries.
-        if not outcome.get("is_tcp"):
+        if not outcome["is_tcp"]:
             send = partial(send, udp=True, question=outcome["question"])
         first = await send(repeated(servers, count))
         if count < LOSS_PROBES and has_failed(first):

@@ -81,11 +81,11 @@ def _objects_in_journal(before: Evidence, after: Evidence) -> Iterator[FrameChan
 
 def _commands_in_journal(before: Evidence, after: Evidence) -> Iterator[FrameChange]:
     for name, state in after.nodes.items():
-        earlier = before.nodes[name].get("history") if name in before.nodes else None
-        if earlier is None or "history" not in state:
+        earlier = before.nodes[name]["history"] if name in before.nodes else None
+        if earlier is None or state["history"] is None:
             continue
-        known = {(record["time"], *record["command"]) for record in earlier.get("changes", ())}
-        for record in state["history"].get("changes", ()):
+        known = {(record["time"], *record["command"]) for record in earlier["changes"]}
+        for record in state["history"]["changes"]:
             if (record["time"], *record["command"]) not in known:
                 summary = of_machine(name, record).summary
                 yield FrameChange(

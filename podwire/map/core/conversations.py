@@ -64,10 +64,9 @@ class Counts:
         """Add all counts of a conversation except its drops."""
         self.packets += conversation["packets"]
         self.bytes += conversation["bytes"]
-        # Nodes before 0.3.0 do not count replies, and their flows must not look unanswered.
-        self.replies += conversation.get("replies", 1)
-        self.refused += conversation.get("refused", 0)
-        self.abandoned += conversation.get("abandoned", 0)
+        self.replies += conversation["replies"]
+        self.refused += conversation["refused"]
+        self.abandoned += conversation["abandoned"]
 
 
 def count_flows(
@@ -84,7 +83,7 @@ def count_flows(
             flow = directory.flow_of(conversation)
             if conversation["drops"]:
                 dropped.append((flow, conversation["drops"]))
-            if not conversation["packets"] and not conversation.get("abandoned"):
+            if not conversation["packets"] and not conversation["abandoned"]:
                 continue
             is_counted_here = directory.is_counted_on(machine, conversation)
             if is_counted_here and not directory.is_monitoring(conversation):

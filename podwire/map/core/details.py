@@ -428,7 +428,7 @@ def _link_notes(near: str, far: str, evidence: Evidence) -> list[str]:
         notes += [each.reason for each in graph.impairments_between(near, far)]
     if far in node["detours"]:
         notes.append(f"through {_relays(near, far, evidence)}")
-    if problem := node.get("link_problems", {}).get(far):
+    if problem := node["link_problems"].get(far):
         notes.append(f"{near} reports the link as {problem}")
     for link in node["links"]:
         if far in link["peers"]:

@@ -101,9 +101,8 @@ def _observable(evidence: Evidence) -> Evidence:
 
 
 def _observable_node(node: NodeState) -> NodeState:
-    state = {**_observable_kernel(node), "links": [], "link_problems": {}}
-    if versions := node.get("versions"):
-        state["versions"] = {name: _observable_kernel(each) for name, each in versions.items()}
+    versions = {name: _observable_kernel(each) for name, each in node["versions"].items()}
+    state = {**_observable_kernel(node), "links": [], "link_problems": {}, "versions": versions}
     return cast("NodeState", state)
 
 

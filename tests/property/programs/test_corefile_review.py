@@ -118,7 +118,7 @@ def running(text: str) -> NameServer:
 
 
 def resolver(resolv_conf: str = RESOLV_CONF, **fields: Any) -> Any:
-    texts = {"resolv_conf": resolv_conf, "original": resolv_conf}
+    texts = {"resolv_conf": resolv_conf, "original": resolv_conf, "settings_time": None}
     return (
         {"namespace": "default", "pods": ["client"], "libc": "musl", "hosts": []} | texts | fields
     )
@@ -172,6 +172,10 @@ def reviewed(
         "slices": SLICES,
         "config_map": {"metadata": {"name": "coredns"}, "data": {"Corefile": text}},
         "standard": COREFILE,
+        "error": "",
+        "files": {},
+        "undos": [],
+        "domain": "cluster.local",
     }
     return review(
         replica, cast("DnsRequest", request | fields), 53, {"health": 8080, "ready": 8181}

@@ -21,7 +21,12 @@ async def test_evidence_has_objects_kernels_and_silent_machines(podwire_cluster:
         evidence = await evidence_of(cluster)
     owner = evidence.owners[evidence.get("Pod", "w1", "default")["status"]["podIP"]]
     assert owner.node == "node-1"
-    assert {"protocol": "tcp", "address": "0.0.0.0", "port": 80} in owner.namespace["listeners"]
+    assert {
+        "protocol": "tcp",
+        "address": "0.0.0.0",
+        "port": 80,
+        "v6only": False,
+    } in owner.namespace["listeners"]
     devices = evidence.nodes["node-1"]["namespaces"][0]["devices"]
     assert [each["up"] for each in devices if each["name"] == "flannel.1"] == [False]
     assert list(evidence.silent) == ["node-2"]

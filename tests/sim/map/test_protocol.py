@@ -14,11 +14,8 @@ import pytest
 
 import podwire
 from podwire.agents import networks
-from podwire.agents.node.control import handlers
 from podwire.agents.pod_network import protocol as reports
-from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip
 from podwire.map import protocol
 from podwire.map.core.snapshot import View
@@ -371,21 +368,6 @@ def test_a_viewer_that_stalls_gets_new_snapshots_instead_of_a_backlog(monkeypatc
         assert replay.belief("node-0", "node-3") == "failed"
 
     run(scenario)
-
-
-def test_nodes_of_an_earlier_release_are_reported_once(monkeypatch):
-    def server(methods, *args, **options):
-        del methods[NodeMethod.PROTOCOL]
-        return ControlServer(methods, *args, **options)
-
-    monkeypatch.setattr(handlers, "ControlServer", server)
-
-    async def scenario(cluster):
-        async with watching(cluster) as replay:
-            await asyncio.sleep(10)
-        assert [each.get("state") for each in replay.events] == [None, *["unsupported"] * 2]
-
-    run(scenario, nodes=2)
 
 
 @pytest.mark.parametrize(

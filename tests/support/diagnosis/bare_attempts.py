@@ -16,10 +16,13 @@ def header(src: str = CLIENT.ip, dst: str = SERVER_IP, **fields: Any) -> dict[st
 
 def step(node: str, event: str = "route", **fields: Any) -> Any:
     """Return a step of a request in a root namespace."""
-    texts = dict.fromkeys(("stage", "packet", "reason", "next_hop", "mac"), "")
+    texts = dict.fromkeys(
+        ("stage", "packet", "reason", "next_hop", "mac", "origin", "in_device"), ""
+    )
     place = {"at": 0.0, "node": node, "netns": "root", "device": "eth0"}
     packet = {"direction": "request", "header": header(), "outer": None, "rule": None}
-    return texts | place | packet | {"event": event, "detail": event, "floods": False} | fields
+    paths = {"next_hops": [], "floods": False, "is_copy": False}
+    return texts | place | packet | paths | {"event": event, "detail": event} | fields
 
 
 def exchange(*steps: Any, **fields: Any) -> Exchange:

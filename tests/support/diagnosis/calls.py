@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tests.support.diagnosis.edits import with_field
-from tests.support.diagnosis.evidence import Fields, pod
+from tests.support.diagnosis.evidence import Fields, node_history, pod
 from tests.support.diagnosis.services import CLUSTER_IP, cluster_with, finding
 
 if TYPE_CHECKING:
@@ -22,7 +22,8 @@ def lookup(name: str = "db", **fields: Any) -> Any:
     target = {"name": name, "error": "NXDOMAIN", "address": "", "port": 0}
     counts = {"failures": 9, "failed_probes": 0, "first_age_s": 60.0, "last_age_s": 2.0}
     flags = {"is_pending": False, "has_succeeded": False, "is_last": True, "is_shared": False}
-    return target | counts | flags | fields
+    resolver = {"name_server": "", "is_absolute": False}
+    return target | resolver | counts | flags | fields
 
 
 def calling(calls: list[Any], *objects: Fields, listening: Any = None, **fields: Any) -> Evidence:
@@ -32,10 +33,13 @@ def calling(calls: list[Any], *objects: Fields, listening: Any = None, **fields:
         "exit_age_s": None,
         "last_line": "Could not resolve host: db",
         "last_line_age_s": 2.0,
+        "output_age_s": 2.0,
+        "unfinished_line": "",
+        "last_listeners": None,
         "failed_calls": calls,
     }
     containers = [activity | fields | {"pod": f"default/{name}"} for name in ("shop", "cart")]
-    history = {"now": 0.0, "containers": containers}
+    history = node_history(0.0, containers=containers)
     return cluster_with(*objects, listening=listening, node_state={"history": history})
 
 

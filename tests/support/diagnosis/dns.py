@@ -72,6 +72,7 @@ def resolver(text: str = "", *, is_edited: bool = False, **fields: Any) -> Field
         "resolv_conf": text,
         "original": resolv_conf() if is_edited else text,
         "hosts": [],
+        "settings_time": None,
         **fields,
     }
 
@@ -81,9 +82,18 @@ def review(subject: str = "", *, is_in_effect: bool = True, **fields: Any) -> An
     reason = None
     if subject:
         reason = Reason("dns-answer", "It answers wrongly", "Correct it", subject=about(subject))
-    return {"answer": None, "reason": reason, "is_in_effect": is_in_effect, **fields}
+    return {
+        "answer": None,
+        "reason": reason,
+        "is_in_effect": is_in_effect,
+        "captures": [],
+        "is_served": False,
+        "former": None,
+        "ignored": [],
+        **fields,
+    }
 
 
 def answer(upstream: str, answered_by: str = "forward") -> Any:
     """Return the ``DnsAnswer`` to a query that is forwarded to ``upstream``, which may be ""."""
-    return {"upstream": upstream, "answered_by": answered_by}
+    return {"upstream": upstream, "answered_by": answered_by, "rewritten": ""}

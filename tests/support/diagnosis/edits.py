@@ -91,6 +91,8 @@ def _after(write: Fields | Delete, evidence: Evidence) -> Evidence:
         "before": old and _settings(old),
         "after": current.get(key),
         "is_partial": False,
+        "is_replaced": False,
+        "held": [],
     }
     return replace(
         evidence,

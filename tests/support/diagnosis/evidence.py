@@ -86,7 +86,7 @@ def route(dst: str, via: str = "", device: str = "eth0", **fields: Any) -> Field
 
 
 def listener(port: int, protocol: str = "tcp", address: str = "0.0.0.0", **fields: Any) -> Fields:
-    return {"protocol": protocol, "address": address, "port": port, **fields}
+    return {"protocol": protocol, "address": address, "port": port, "v6only": False, **fields}
 
 
 def namespace(name: str = "root", **fields: Any) -> Fields:
@@ -99,6 +99,7 @@ def namespace(name: str = "root", **fields: Any) -> Fields:
         "fdb": [],
         "listeners": [],
         "redirects": False,
+        "has_user_rules": False,
         "drops": {},
         "sysctls": {},
         "conntrack_count": 0,
@@ -142,15 +143,76 @@ def session(peer: str, **fields: Any) -> Fields:
 def mismatch(kind: str, subject: str, **fields: Any) -> Fields:
     """Return a ``Mismatch``: something that flannel wants, and that is missing."""
     empty = dict.fromkeys(("peer", "wanted", "found", "repair", "aspect", "pod", "reason"), "")
+    empty |= dict.fromkeys(("device", "table", "affects", "diverted", "table_route"), "")
     return {"daemon": "flannel", "kind": kind, "subject": subject, **empty, **fields}
 
 
 def daemon_fault(daemon: str, state: str = "stopped", delay_s: float = 0.0) -> Fields:
-    return {"daemon": daemon, "state": state, "delay_s": delay_s}
+    return {
+        "daemon": daemon,
+        "state": state,
+        "delay_s": delay_s,
+        "failure": "",
+        "has_last_words": False,
+    }
+
+
+def misconfigured(kind: str, cause: str, remedy: str, **fields: Any) -> Fields:
+    """Return a ``Misconfigured`` setting of the whole pod network, without commands."""
+    return {
+        "kind": kind,
+        "cause": cause,
+        "remedy": remedy,
+        "peers": [],
+        "is_local": False,
+        "needs_failed_session": False,
+        "command": [],
+        "restart": [],
+        "further_commands": [],
+        "unless_routed_to": "",
+        **fields,
+    }
+
+
+def system_pod(namespace: str, name: str, *daemons: str, **fields: Any) -> Fields:
+    """Return the ``SystemPodState`` of a built-in DaemonSet, of which node-0 has started no pod."""
+    return {
+        "namespace": namespace,
+        "name": name,
+        "daemons": [*daemons],
+        "node": "node-0",
+        "pod": "",
+        "restart": [],
+        "unapplied": [],
+        "config_map": "",
+        "read": {},
+        "ignored": [],
+        "overruled": [],
+        "failure": None,
+        "create": [],
+        "manifest": "",
+        "is_awaited": False,
+        **fields,
+    }
+
+
+def node_history(now: float, **fields: Any) -> Fields:
+    """Return a ``NodeHistory`` in which nothing has happened."""
+    return {
+        "now": now,
+        "drops": [],
+        "probed": [],
+        "unanswered": [],
+        "lapses": [],
+        "containers": [],
+        "faulty_until": 0.0,
+        "changes": [],
+        **fields,
+    }
 
 
 def impaired_link(*peers: str, effect: str = "is cut", loss: float = 100, **fields: Any) -> Fields:
-    return {"peers": [*peers], "effect": effect, "loss": loss, **fields}
+    return {"peers": [*peers], "effect": effect, "loss": loss, "delays": False, **fields}
 
 
 def node(
@@ -174,14 +236,32 @@ def node(
         "subnets": [pod_subnet(name)],
         "tunnels": [],
         "blocked": [],
+        "versions": {},
         "daemons": {},
         "proxy": {"mode": "iptables", "version": 0, "ports": []},
         "detours": {},
+        "detour_reasons": {},
+        "link_problems": {},
+        "address_routing": None,
+        "member_list": None,
         "daemon_faults": [],
         "links": [],
         "misconfigurations": [],
+        "system_pods": [],
+        "pod_ranges": [],
+        "servers": [],
+        "shared_settings": [],
+        "balancer": {"pools": [], "mode": "layer2", "is_delegated": False},
         "enforces_policies": False,
         "dns_port": {"loss": 0.0, "delay_s": 0.0},
+        "resolvers": [],
+        "cluster_domain": "",
+        "cni_error": None,
+        "missing_cni_file": None,
+        "foreign_cni": None,
+        "missing_name_server": "",
+        "pod_names": {},
+        "history": None,
         **fields,
     }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.support.diagnosis.evidence import node_history
 from tests.support.diagnosis.journal import NOW
 from tests.support.diagnosis.packets import CLIENT_IP, WEB_IP
 
@@ -13,7 +14,7 @@ Fields = dict[str, Any]
 def effect(kind: str, subject: str, before: str = "", after: str = "") -> Fields:
     """Return a ``KernelEffect``."""
     values = {"before": before, "after": after}
-    return {"kind": kind, "version": 0, "subject": subject, "device": "", **values}
+    return {"kind": kind, "version": 0, "subject": subject, "device": "", "netns": "", **values}
 
 
 def command(line: str, age_s: float, *effects: Fields, **fields: Any) -> Fields:
@@ -25,6 +26,8 @@ def command(line: str, age_s: float, *effects: Fields, **fields: Any) -> Fields:
         "pod": "",
         "daemon": "",
         "command": line.split(),
+        "pid": 0,
+        "is_job_running": None,
         "effects": [*effects],
         "is_in_effect": True,
         "undo": [["undo", *line.split()]],
@@ -53,6 +56,7 @@ def dropped_flow(*ages_s: float, **fields: Any) -> Fields:
         "dialed_port": 80,
         "destination": WEB_IP,
         "port": 80,
+        "arrived_at": "",
         "outages": [{"first": NOW - age, "last": NOW - age + 1, "packets": 2} for age in ages_s],
         **fields,
     }
@@ -67,7 +71,7 @@ def lapse(kind: str, subject: str, *ages_s: float, detail: str = "") -> Fields:
 def history(node: str, *changes: Fields, **fields: Any) -> tuple[str, Fields]:
     """Return the change for ``scene`` that gives a node this history."""
     in_order = sorted(changes, key=lambda change: change["time"])
-    return node, {"history": {"now": NOW, "drops": [], "changes": in_order, **fields}}
+    return node, {"history": node_history(NOW, changes=in_order, **fields)}
 
 
 def job(line: str, *effects: Fields, **fields: Any) -> list[Fields]:

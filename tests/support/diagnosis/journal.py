@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.kube.changes.records import key_of, settings_of
+from tests.support.diagnosis.evidence import node_history
 
 if TYPE_CHECKING:
     from tests.support.diagnosis.evidence import Fields
@@ -30,7 +31,15 @@ def journal(*versions: tuple[Fields | None, Fields | None]) -> dict[str, Any]:
         before, after = _settings(old), _settings(new)
         time = NOW - AGE_S - len(versions) + number
         changes.append(
-            {"time": time, "actor": "admin", "before": before, "after": after, "is_partial": False}
+            {
+                "time": time,
+                "actor": "admin",
+                "before": before,
+                "after": after,
+                "is_partial": False,
+                "is_replaced": False,
+                "held": [],
+            }
         )
         current[key_of(after or before or {})] = after
     existing = {key: obj for key, obj in current.items() if obj is not None}
@@ -44,16 +53,18 @@ def commands(kind: str, subject: str, *values: tuple[str, str]) -> dict[str, Any
     """
     changes = []
     for number, (before, after) in enumerate(values):
-        effect = {"kind": kind, "version": 0, "subject": subject, "device": ""}
+        effect = {"kind": kind, "version": 0, "subject": subject, "device": "", "netns": ""}
         changes.append(
             {
                 "time": NOW - len(values) + number,
                 "kind": "kernel",
                 "netns": "root",
                 "command": ["set", str(number)],
+                "pid": 0,
+                "is_job_running": None,
                 "effects": [effect | {"before": before, "after": after}],
                 "is_in_effect": True,
                 "undo": [["undo", str(number)]],
             }
         )
-    return {"history": {"now": NOW, "drops": [], "changes": changes}}
+    return {"history": node_history(NOW, changes=changes)}

@@ -67,7 +67,7 @@ def causes_of(obstacles: Iterable[Obstacle]) -> list[str]:
 
 def member_list(name: str, **fields: Any) -> Fields:
     """Return the ``MemberList`` of a node that knows all others; its address is ``NAME:7946``."""
-    defaults = {"is_active": True, "left": [], "unknown": []}
+    defaults = {"is_active": True, "left": [], "unknown": [], "relays": False, "lost_subnets": []}
     return {"daemon": "gossip", "address": f"{name}:7946", **defaults, **fields}
 
 

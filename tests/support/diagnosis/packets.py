@@ -69,6 +69,7 @@ def step(place: tuple[str, str], event: str, **fields: Any) -> Fields:
         "link_mtu": 0,
         "next_hops": [],
         "floods": False,
+        "is_copy": False,
         **fields,
     }
 

@@ -212,6 +212,9 @@ def step(event: str = "sent", node: str = "node-0", **fields: Any) -> Fields:
         "rule": None,
         "route": None,
         "next_hops": [],
+        "in_device": "",
+        "floods": False,
+        "is_copy": False,
         **fields,
     }
 

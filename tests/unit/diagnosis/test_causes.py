@@ -20,6 +20,7 @@ from tests.support.diagnosis.evidence import (
     cluster,
     daemon_fault,
     impaired_link,
+    misconfigured,
     node,
     node_object,
     pod,
@@ -114,8 +115,8 @@ def test_any_failure_in_a_shared_subnet_is_due_to_the_sharing(layers: Any) -> No
 
 
 def test_only_an_unworkable_setting_replaces_wrong_kernel_state(layers: Any) -> None:
-    setting = {"kind": "mtu", "cause": "A setting.", "remedy": "", "peers": [], "is_local": True}
-    state = node("node-0", misconfigurations=[setting | {"needs_failed_session": False}])
+    setting = misconfigured("mtu", "A setting.", "", is_local=True)
+    state = node("node-0", misconfigurations=[setting])
     for depth, near, cause in (
         (Depth.KERNEL, state, "A setting."),
         (Depth.SESSION, state, "It fails."),

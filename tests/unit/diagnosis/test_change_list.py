@@ -67,7 +67,9 @@ def test_a_deleted_service_keeps_the_addresses_that_are_still_free() -> None:
 
     address = {"clusterIP": "10.3.0.5", "clusterIPs": ["10.3.0.5"]}
     old = service("web", ports=[{"nodePort": 30001}, {"nodePort": 30002}], **address)
-    deletion = ObjectChange(time=0, actor="", before=old, after=None, is_partial=False)
+    deletion = ObjectChange(
+        time=0, actor="", before=old, after=None, is_partial=False, is_replaced=False, held=[]
+    )
     still_free = spec_with(service("db", node_port=30001, **address))
     assert still_free == {"selector": {"app": "web"}, "ports": [{}, {"nodePort": 30002}]}
     other = service("db", clusterIP="10.3.0.6", clusterIPs=["10.3.0.6"])

@@ -39,10 +39,19 @@ from tests.support.diagnosis.packets import (
 )
 
 PROBE = {"kind": "tcp", "dst": SERVICE_IP, "port": 8080, "ident": 0}
-SILENCE = {"ok": True, "answered": False, "text": "sent", "failure": ""}
-SUCCESS = {"ok": True, "answered": True, "text": "connected", "failure": ""}
+SILENCE = {"ok": True, "answered": False, "text": "sent", "round_trip_s": None, "failure": ""}
+SUCCESS = {"ok": True, "answered": True, "text": "connected", "round_trip_s": None, "failure": ""}
 HANDSHAKE = [*REQUEST, *REPLY]
-TIMEOUT = {"result": "timeout", "text": "no response", "status": 0, "tls_reason": ""}
+TIMEOUT = {
+    "result": "timeout",
+    "text": "no response",
+    "status": 0,
+    "tls_reason": "",
+    "verify_message": "",
+    "location": "",
+    "body": "",
+    "certificate_names": [],
+}
 
 
 @pytest.mark.parametrize(
@@ -190,7 +199,7 @@ def test_a_request_with_a_response_has_no_steps(response):
         endpoint_port=80,
         http_status=outcome["status"],
         tls_reason=outcome["tls_reason"],
-        verify_message=outcome.get("verify_message", ""),
+        verify_message=outcome["verify_message"],
     )
     found = requested(PROBE, outcome, HANDSHAKE, LOST_SEGMENT)
     assert found == Probed(PROBE, expected, True, HANDSHAKE)

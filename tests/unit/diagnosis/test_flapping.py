@@ -23,6 +23,7 @@ from podwire.diagnosis.core.history.repeated_changes import (
 )
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.base.lapses import Lapses
+from tests.support.diagnosis import evidence as build
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -32,7 +33,7 @@ RULE = "-A FORWARD -j DROP"
 
 
 def cluster(last_fault_s: float | None = None, **history: Any) -> Evidence:
-    node: Any = {"namespaces": [], "history": {"now": NOW, "drops": [], **history}}
+    node: Any = build.node("node-0", namespaces=[], history=build.node_history(NOW, **history))
     return Evidence(nodes={"node-0": node}, last_fault_s=last_fault_s)
 
 
@@ -49,10 +50,19 @@ def toggles(ages_s: Iterable[float], for_s: float = 3.0, rule: str = RULE) -> li
     changes = []
     for age_s in ages_s:
         for option, at_s, before, after in (("-A", 0, "", rule), ("-D", for_s, rule, "")):
-            effect = {"kind": "rule", "subject": "filter/FORWARD", "before": before, "after": after}
+            effect = {
+                "kind": "rule",
+                "subject": "filter/FORWARD",
+                "before": before,
+                "after": after,
+                "netns": "",
+            }
             change = {"time": NOW - age_s + at_s, "kind": "kernel", "effects": [effect]}
             place = {"netns": "root", "pod": "", "daemon": "", "is_in_effect": False, "undo": []}
-            changes.append({**change, **place, "command": ["iptables", option, *rule.split()[1:]]})
+            process = {"pid": 0, "is_job_running": None}
+            changes.append(
+                {**change, **place, **process, "command": ["iptables", option, *rule.split()[1:]]}
+            )
     return changes
 
 
@@ -133,7 +143,13 @@ def test_a_discarding_route_is_never_taken_for_the_repair() -> None:
     loop = []
     for index, change in enumerate(of_job(toggles([90, 50, 10]), True)):
         verb, before, after = ("del", route, "") if index % 2 else ("add", "", route)
-        effect = {"kind": "route", "subject": "10.0.0.2/32", "before": before, "after": after}
+        effect = {
+            "kind": "route",
+            "subject": "10.0.0.2/32",
+            "before": before,
+            "after": after,
+            "netns": "",
+        }
         command = ["ip", "route", verb, *route.split()]
         loop.append({**change, "command": command, "effects": [effect]})
     # As after BGP has passed the route on, the outages follow each deletion most closely.

@@ -38,10 +38,10 @@ def test_only_the_legs_to_the_addressee_remain_of_a_flood_through_relays():
     ("visit", "is_copy"),
     [
         (discarded("b"), True),
-        ([step("b", "fdb", floods=True, in_device="eth0", is_copy=False)], True),
-        ([step("b", "fdb", floods=True, in_device="veth1", is_copy=False)], False),
+        ([step("b", "fdb", floods=True, in_device="eth0")], True),
+        ([step("b", "fdb", floods=True, in_device="veth1")], False),
         ([step("b", "drop", reason="not_for_us", netns="pod")], False),
-        ([step("b", "receive", is_copy=False)], False),
+        ([step("b", "receive")], False),
     ],
 )
 def test_a_relays_own_look_at_a_frame_is_omitted_if_it_finds_no_addressee(visit, is_copy):
@@ -64,7 +64,7 @@ def test_without_an_addressee_the_lost_leg_remains():
 
 
 def test_no_leg_remains_if_the_addressee_is_on_the_first_bridge():
-    bridge = step("a", "fdb", floods=True, device="veth1", in_device="br0", is_copy=False)
+    bridge = step("a", "fdb", floods=True, device="veth1", in_device="br0")
     copy = step("a", "transmit", device="veth2", is_copy=True)
     assert without_copies([bridge, copy, *leg("a", "b"), *discarded("b")]) == [bridge]
 

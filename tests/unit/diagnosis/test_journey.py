@@ -116,27 +116,6 @@ def test_rules_are_kept_only_before_a_new_step(event):
     assert kept == [first, route, first, transmit]
 
 
-@pytest.mark.parametrize(
-    ("place", "event", "reason", "floods", "is_omitted"),
-    [
-        (("node-0", "cni-other"), "receive", "not_for_us", True, True),
-        (("node-0", "cni-other"), "receive", "not_for_us", False, False),
-        (("node-0", "cni-other"), "receive", "martian", True, False),
-        (("node-0", "cni-other"), "sent", "not_for_us", True, False),
-        (("node-0", "cni-other"), "deliver", "not_for_us", True, False),
-        (("node-1", "cni-other"), "receive", "not_for_us", True, False),
-        (NODE_0, "receive", "not_for_us", True, False),
-    ],
-)
-def test_only_a_pod_that_discards_a_flooded_copy_is_omitted(
-    place, event, reason, floods, is_omitted
-):
-    bridge = step(NODE_0, "fdb", floods=floods)
-    there = [step(place, event), drop(place, reason)]
-    expected = [bridge] if is_omitted else [bridge, *there]
-    assert list(journey_of(lost(bridge, *there)).steps) == expected
-
-
 def visit(name, *, arrives=VXLAN, leaves=VXLAN, event="route"):
     place = name, "root"
     return [

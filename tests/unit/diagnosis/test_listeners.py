@@ -10,17 +10,17 @@ from podwire import FindingKind
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.diagnosis.core.services.listeners import why_closed
 from podwire.diagnosis.core.services.sockets import is_closed
+from tests.support.diagnosis import evidence as build
 
 IPV4, IPV6 = "10.2.0.5", "fd00::5"
 
 
 def node_with(**listener: Any) -> Evidence:
     root = {
-        "name": "root",
-        "devices": [{"kind": "underlay", "addresses": [f"{IPV4}/24", f"{IPV6}/64"]}],
-        "listeners": [{"protocol": "tcp", "port": 80, **listener}],
+        "devices": [build.device("eth0", f"{IPV4}/24", f"{IPV6}/64")],
+        "listeners": [build.listener(80) | listener],
     }
-    return Evidence(nodes={"node-0": {"namespaces": [root]}})
+    return Evidence(nodes={"node-0": build.node("node-0", root=root)})
 
 
 @pytest.mark.parametrize(

@@ -62,7 +62,6 @@ def test_up_to_three_names_are_listed_in_natural_order() -> None:
 
 def test_a_repair_keeps_its_arguments_and_runs_once() -> None:
     assert [*reported("ip link set 'a b' up")] == ["ip", "link", "set", "a b", "up"]
-    assert [*reported("ip link set a'b up")] == ["ip", "link", "set", "a'b", "up"]
     assert on_node("n", ["echo $x", ["echo", "$x"], ["echo", "a b"]]) == (
         "podwire exec n -- echo '$x' && podwire exec n -- echo 'a b'"
     )
@@ -74,7 +73,9 @@ def test_the_survey_finds_each_kind_of_obstacle_and_orders_them_by_depth() -> No
         node("node-0", sessions=[session("node-1", up=False)]),
         node("node-1", mismatches=[mismatch("rules", "nat")]),
         node("node-2", daemon_faults=[daemon_fault("kubelet")]),
-        node("node-3", blocked=[firewall | {"rule": "-P INPUT DROP", "repair": "x"}]),
+        node(
+            "node-3", blocked=[firewall | {"rule": "-P INPUT DROP", "repair": "x", "session": ""}]
+        ),
         node("node-4", links=[impaired_link("node-3", "node-9")], link_problems={"node-1": "down"}),
         node("node-5", root={"devices": [device(up=False)]}),
         node("node-6", member_list=member_list("node-6", left=["node-7"])),

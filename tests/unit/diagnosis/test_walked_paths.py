@@ -38,8 +38,14 @@ from tests.support.diagnosis.packets import (
 
 FLOW = Flow("node-0", CLIENT_IP, SERVICE_IP, 8080, "tcp")
 NAMES = {1: "node-1", 2: "node-2", 9: ""}
-WORKS = {"ok": True, "answered": True, "text": "connected", "failure": ""}
-REFUSED = {"ok": False, "answered": True, "text": "refused", "failure": "refused"}
+WORKS = {"ok": True, "answered": True, "text": "connected", "round_trip_s": None, "failure": ""}
+REFUSED = {
+    "ok": False,
+    "answered": True,
+    "text": "refused",
+    "round_trip_s": None,
+    "failure": "refused",
+}
 
 
 def report(**fields):

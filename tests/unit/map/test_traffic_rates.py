@@ -25,6 +25,9 @@ def conversation(drops: int) -> Conversation:
         "packets": 100,
         "bytes": 10_000,
         "drops": drops,
+        "replies": 1,
+        "refused": 0,
+        "abandoned": 0,
     }
 
 

@@ -69,11 +69,13 @@ class Entry(NamedTuple):
 
     def as_change(self) -> bytes:
         """Return the JSON text of its ``ObjectChange``."""
-        head = {"time": self.time, "actor": self.actor, "is_partial": self.is_partial}
-        if self.is_replaced:
-            head["is_replaced"] = True
-        if self.held:
-            head["held"] = list(self.held)
+        head = {
+            "time": self.time,
+            "actor": self.actor,
+            "is_partial": self.is_partial,
+            "is_replaced": self.is_replaced,
+            "held": list(self.held),
+        }
         return b'%b,"before":%b,"after":%b}' % (dump_json(head)[:-1], self.before, self.after)
 
 

@@ -71,7 +71,7 @@ def parse_file(data: bytes) -> Contents:
 
 
 def _parse_entry(text: bytes) -> Entry | None:
-    """Return None for an entry in the format of another release."""
+    """Return None for a stored entry that is damaged or has an unknown format."""
     try:
         head, before, after = text.split(b"\t")
         fields = parse_json(head)

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -27,7 +27,6 @@ from podwire.agents.apiserver.upstream.extensions.journal_objects import RealObj
 from podwire.agents.apiserver.upstream.extensions.registration import Registration
 from podwire.agents.apiserver.upstream.extensions.root_store import RootStore
 from podwire.agents.apiserver.upstream.extensions.webhook import Webhook
-from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.sockets.listener import BACKLOG
 from podwire.emulator.host.sockets.own_servers import OwnServers
@@ -47,9 +46,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
-
-# The longest delay of a stop if etcd does not respond.
-WITHDRAW_TIMEOUT_S: Final = 0.5
 
 
 class Extensions:
@@ -98,10 +94,7 @@ class Extensions:
             notices=env.server(ETCD),
             network=OwnServers(env.guard) if config.etcd_is_ours else None,
         ) as etcd:
-            try:
-                await self._serve(EtcdStore(etcd, env.clock.monotonic))
-            finally:
-                await _withdraw_api_services(etcd, config)
+            await self._serve(EtcdStore(etcd, env.clock.monotonic))
 
     async def _serve(self, store: Store) -> None:
         config, log = self._config, self._env.log
@@ -181,20 +174,6 @@ class Extensions:
             await parts.close_connections()
             await runner.cleanup()
             parts.workers.close()
-
-
-async def _withdraw_api_services(etcd: EtcdClient, config: ApiServerConfig) -> None:
-    """Remove the journal's and the aliases' APIServices from etcd; the API server may be gone.
-
-    A release before 0.5.0 that starts this cluster does not serve the groups, and no namespace can
-    be deleted while an APIService is unavailable.
-    """
-    aliases = alias_groups(config.storage_roots).items()
-    names = [api_services.JOURNAL.name, *(f"{version}.{group}" for group, version in aliases)]
-    with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(WITHDRAW_TIMEOUT_S):
-            for name in names:
-                await etcd.delete(f"/registry/apiregistration.k8s.io/apiservices/{name}".encode())
 
 
 def _groups_below_roots(config: ApiServerConfig) -> set[str]:

@@ -41,7 +41,7 @@ class Facts:
         self.pods = pods
         self.active = [pod for pod in pods if is_active(pod)]
         self.terminating = sum(is_deleting(pod) and not is_finished(pod) for pod in pods)
-        # Made by a release before 0.2.0, or just adopted.
+        # Stored by a release before 0.2.0, or just adopted.
         self.untracked = [
             pod
             for pod in pods
@@ -65,7 +65,7 @@ class Facts:
 
     def _tally(self) -> Tally:
         if self.known and "uncountedTerminatedPods" not in self.known:
-            # Written by a release that counted the pods it saw, and never less than before.
+            # Stored by a release that counted the pods it saw, and never less than before.
             phases = [phase_of(pod) for pod in self.pods if uid_of(pod) not in self.tracked_uids]
             return Tally(
                 max(int(self.known.get("succeeded") or 0), phases.count("Succeeded")),

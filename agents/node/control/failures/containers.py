@@ -45,6 +45,7 @@ def container_activities(services: Services, now: float) -> list[ContainerActivi
             calls = [call for call in calls if call["last_age_s"] <= run_age_s]
             log = worker.logs.find(name, previous=record.is_running and ended is not None)
             line, written_at = last_line(log) if log else ("", 0.0)
+            last_listeners = worker.sandbox.last_listeners.get(name) if worker.sandbox else None
             reports.append(
                 {
                     "pod": key,
@@ -54,11 +55,10 @@ def container_activities(services: Services, now: float) -> list[ContainerActivi
                     "last_line_age_s": now - written_at,
                     "output_age_s": now - (log.appended_at if log else 0.0),
                     "unfinished_line": log.unfinished_line(MAX_UNFINISHED_BYTES) if log else "",
+                    "last_listeners": last_listeners,
                     "failed_calls": calls[:MAX_FAILED_CALLS],
                 }
             )
-            if worker.sandbox and name in worker.sandbox.last_listeners:
-                reports[-1]["last_listeners"] = worker.sandbox.last_listeners[name]
     return reports
 
 

@@ -141,4 +141,5 @@ def _new_flow(drop: Drop, ends: tuple[int, ...], now: float) -> DroppedFlow:
         "packets": 0,
         "first": now,
         "last": now,
+        "outages": [],
     }

@@ -318,5 +318,3 @@ class _Check:
             "rule": rule,
             "repair": repair,
         }
-        if need.affects == "clients":  # a machine before 0.7.0 cannot read that value
-            self.found[key].update({"affects": "node-ports", "is_for_server": True})

@@ -69,8 +69,9 @@ async def look_up(
         "search": list(config.search),
         "question": candidates(name, config, resolver.libc)[0],
         "duration_s": 0.0,
+        "versions": _versions(resolver, from_hosts(resolver, name, 0)),
+        "is_tcp": False,
     }
-    outcome["versions"] = _versions(resolver, from_hosts(resolver, name, 0))
     if outcome["addresses"]:
         return outcome
     outcome["source"], outcome["error"] = "dns", "NXDOMAIN" if config.nameservers else "unreachable"
@@ -189,6 +190,8 @@ async def request(
         "result": "http-error" if status >= 500 else "ok",
         "text": text,
         "status": status,
+        "tls_reason": "",
+        "verify_message": "",
         "location": printable(response_head.get("Location")[:MAX_EXCERPT_BYTES]),
         "body": (body or b"")[:MAX_EXCERPT_BYTES].decode(errors="replace"),
         "certificate_names": certificate_names,
@@ -255,4 +258,13 @@ def _certificate_names(connection: ssl.SSLObject | None) -> list[str]:
 
 
 def _failure(result: str, text: str) -> RequestOutcome:
-    return {"result": result, "text": text, "status": 0}
+    return {
+        "result": result,
+        "text": text,
+        "status": 0,
+        "tls_reason": "",
+        "verify_message": "",
+        "location": "",
+        "body": "",
+        "certificate_names": [],
+    }

@@ -85,6 +85,7 @@ class Observer:
                 "data": header,
                 "packets": 0,
                 "dropped": 0,
+                "gone": False,
                 "listening": interface,
                 "vtep_ports": list(ns.vtep_ports()),
             }

@@ -15,7 +15,6 @@ from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.aio.stack import StackNetwork
-from podwire.emulator.net.step_groups import ungrouped
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -36,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.sock.ping import PingSocket
     from podwire.emulator.net.stack.trace import ProbeMtus, TraceBuffer
-    from podwire.emulator.net.step_groups import StepFields, StepGroup
+    from podwire.emulator.net.step_groups import StepGroup
 
 # Pings planned but not sent.
 MAX_PLANNED_PINGS: Final = 512
@@ -87,9 +86,7 @@ class Tracer:
         """Return the handlers by method, for the control server."""
         return {
             NodeMethod.PROBE_PLAN: self.probe_plan,
-            NodeMethod.TRACE_ARM: self.trace_arm,
             NodeMethod.PROBE: self.probe,
-            NodeMethod.TRACE_COLLECT: self.trace_collect,
             NodeMethod.TRACE_ARM_ALL: self.trace_arm_all,
             NodeMethod.PROBE_ALL: self.probe_all,
             NodeMethod.TRACE_COLLECT_ALL: self.trace_collect_all,
@@ -117,31 +114,22 @@ class Tracer:
 
     # Traces
 
-    async def trace_arm(self, call: Call) -> None:
-        """Serve ``NodeClient.trace_arm``."""
-        self._arm(_parse(call.param("probe", dict)), 0.0)
-
     async def trace_arm_all(self, call: Call) -> float:
         """Serve ``NodeClient.trace_arm_all``."""
         for each in call.param("probes", list):
             self._arm(_parse(each), call.param("timeout_s", float))
         return self._kernel.clock()
 
-    async def trace_collect(self, call: Call) -> list[StepFields]:
-        """Serve ``NodeClient.trace_collect``."""
-        return ungrouped(self._collect(next(reversed(self._traces)))) if self._traces else []
-
-    async def trace_collect_all(self, call: Call) -> list[list[StepGroup] | list[StepFields]]:
-        """Serve ``NodeClient.trace_collect_all``; clients before 0.6.0 know no groups."""
-        is_grouped = call.param("grouped", bool, False)
-        found: list[list[StepGroup] | list[StepFields]] = []
+    async def trace_collect_all(self, call: Call) -> list[list[StepGroup]]:
+        """Serve ``NodeClient.trace_collect_all``."""
+        found: list[list[StepGroup]] = []
         count = 0
         for each in call.param("probes", list):
             if count >= MAX_COLLECTED_STEPS:
                 break
             groups = self._collect(_key(_parse(each)))
             count += sum(len(members) for _, members in groups)
-            found.append(groups if is_grouped else ungrouped(groups))
+            found.append(groups)
         return found
 
     def _arm(self, probe: Probe, timeout_s: float) -> None:
@@ -256,11 +244,13 @@ class Tracer:
                 result = await probes.send_ping(sock, probe, timeout_s)
             finally:
                 sock.close()
-        outcome: ProbeOutcome = {"ok": result.ok, "text": result.text, "answered": result.answered}
-        outcome["failure"] = result.failure
-        if result.answered:
-            outcome["round_trip_s"] = self._env.clock.monotonic() - began
-        return outcome
+        return {
+            "ok": result.ok,
+            "text": result.text,
+            "answered": result.answered,
+            "round_trip_s": self._env.clock.monotonic() - began if result.answered else None,
+            "failure": result.failure,
+        }
 
     # As the client's programs; few nodes need this code.
 
@@ -330,7 +320,9 @@ class Tracer:
         )
         what = f"a packet of {size} bytes from {probe.src} to {probe.dst}"
         text = f"{what} is answered" if ok else f"small packets pass, but {what} is lost"
-        return {"ok": ok, "text": text, "answered": ok, "failure": ""} if size else None
+        if not size:
+            return None
+        return {"ok": ok, "text": text, "answered": ok, "round_trip_s": None, "failure": ""}
 
     async def probe_release(self, call: Call) -> None:
         """Serve ``NodeClient.probe_release``."""

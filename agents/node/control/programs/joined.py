@@ -102,7 +102,7 @@ class JoinedPrograms:
             usage = isinstance(error, UsageError)
             writer.write(frame({"error": str(error), "usage": usage}))
             return
-        answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
+        answer: dict[str, object] = {"hostname": place.hostname, "files": place.files}
         answer["administers"] = bool(self._host_namespaces.links_of(place.ns))
         answer["warning"] = self._host_namespaces.warning_for(place.ns)
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))

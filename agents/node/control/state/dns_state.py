@@ -63,6 +63,7 @@ def resolvers(kubelet: Kubelet | None) -> list[PodResolver]:
             "resolv_conf": text,
             "original": written if is_edited else text,
             "hosts": [*islice(added, MAX_HOSTNAMES)],
+            "settings_time": None,
         }
         found.setdefault(repr(own), own)["pods"].append(pod.name)
     return [*found.values()]
@@ -97,6 +98,7 @@ def _unedited(pod: PodSpec, text: str) -> PodResolver:
         "resolv_conf": text,
         "original": text,
         "hosts": [],
+        "settings_time": None,
     }
 
 

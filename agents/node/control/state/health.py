@@ -31,10 +31,15 @@ def daemon_faults(services: Services) -> list[DaemonFault]:
         else:
             state = "slow" if unit.gate.is_open else "hung"
         delay_s = 0.0 if unit.fault is None else unit.fault.delay_s
-        found.append({"daemon": name, "state": state, "delay_s": delay_s})
-        if unit.failure:
-            found[-1]["failure"] = unit.failure
-            found[-1]["has_last_words"] = unit.has_last_words
+        found.append(
+            {
+                "daemon": name,
+                "state": state,
+                "delay_s": delay_s,
+                "failure": unit.failure,
+                "has_last_words": bool(unit.failure) and unit.has_last_words,
+            }
+        )
     return found
 
 
@@ -43,8 +48,10 @@ def impaired_links(links: Links) -> list[ImpairedLink]:
     found: dict[str, ImpairedLink] = {}
     for address, impairment in links.faults().items():
         effect = impairment.describe()
-        link = found.setdefault(effect, {"peers": [], "effect": effect, "loss": impairment.loss})
-        link["delays"] = impairment.loss < 100 and bool(impairment.delay_s or impairment.jitter_s)
+        delays = impairment.loss < 100 and bool(impairment.delay_s or impairment.jitter_s)
+        link = found.setdefault(
+            effect, {"peers": [], "effect": effect, "loss": impairment.loss, "delays": delays}
+        )
         link["peers"].append(links.machines[parse_address(address)])
     return list(found.values())
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from podwire.agents.node.control.firewall.needed_traffic import blocked
 from podwire.agents.node.control.state import daemon_state, health
@@ -13,7 +13,6 @@ from podwire.agents.node.control.state.missing_state import mismatches
 from podwire.agents.node.control.state.unwanted_state import deviations
 from podwire.agents.node.control.state.versions import wants_of_version
 from podwire.agents.node.listeners import real_listeners
-from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.faults import DNS_PODS
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
@@ -35,18 +34,19 @@ if TYPE_CHECKING:
 def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean: bool) -> NodeState:
     """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
     wants, families = daemon_state.all_wants(services), services.config.families
-    if services.cni:
-        wants += services.cni.wants()
+    kubelet, cni = services.kubelet, services.cni
+    if cni:
+        wants += cni.wants()
     versions = {
         str(version): _of_version(kernel, services, wants, version, brief=brief, lean=lean)
         for version in families
     }
-    state: NodeState = {
-        **cast("NodeState", versions[str(families[0])]),
+    return {
+        **versions[str(families[0])],
         "name": name,
         "enforces_policies": services.enforces_policies,
         "dns_port": _dns_port(kernel),
-        "resolvers": resolvers(services.kubelet),
+        "resolvers": resolvers(kubelet),
         "pod_names": _pod_names(kernel, services),
         "daemons": {unit.name: unit.state for unit in services.used_units()},
         "proxy": daemon_state.proxy_state(services, brief=brief),
@@ -59,28 +59,27 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool, lean:
         "system_pods": health.system_pods(services),
         "shared_settings": [each.shared for each in wants if each.shared],
         "balancer": daemon_state.balancer_settings(services),
+        "versions": versions if 6 in families else {},
+        "pod_ranges": [*map(str, services.network_ranges)],
+        "servers": daemon_state.emulated_servers(services),
+        "address_routing": next(
+            (each.address_routing for each in wants if each.address_routing), None
+        ),
+        "member_list": member_list(services, wants),
+        "cluster_domain": kubelet.config.cluster_domain if kubelet else "",
+        "cni_error": kubelet.cni_error() if kubelet else None,
+        "foreign_cni": cni.foreign_conf() if kubelet and cni else None,
+        "missing_cni_file": cni.missing_file() if kubelet and cni else None,
+        "missing_name_server": _missing_name_server(services),
+        "history": None,
     }
-    if ranges := services.network_ranges:
-        state["pod_ranges"] = [*map(str, ranges)]
-    if servers := daemon_state.emulated_servers(services):
-        state["servers"] = servers
-    if routing := next((each.address_routing for each in wants if each.address_routing), None):
-        state["address_routing"] = routing
-    if members := member_list(services, wants):
-        state["member_list"] = members
-    if kubelet := services.kubelet:
-        state["cluster_domain"] = kubelet.config.cluster_domain
-        if error := kubelet.cni_error():
-            state["cni_error"] = error
-        if services.cni and (foreign := services.cni.foreign_conf()):
-            state["foreign_cni"] = foreign
-        if services.cni and (missing := services.cni.missing_file()):
-            state["missing_cni_file"] = missing
-        if not parse_resolv_conf(kubelet.config.read_resolv_conf()).nameservers:
-            state["missing_name_server"] = services.config.name_server
-    if 6 in families:
-        state["versions"] = versions
-    return state
+
+
+def _missing_name_server(services: Services) -> str:
+    kubelet = services.kubelet
+    if kubelet is None or parse_resolv_conf(kubelet.config.read_resolv_conf()).nameservers:
+        return ""
+    return services.config.name_server
 
 
 def _pod_names(kernel: Kernel, services: Services) -> dict[str, str]:
@@ -126,8 +125,6 @@ def _namespace(
 ) -> NamespaceState:
     state = namespace_state(ns, version, lean=lean)
     state["deviations"] = deviations(ns, wants if ns is ns.kernel.root else (), version)
-    assigned = (each for each in (ns.baseline.addresses if ns.baseline else ()) if each.dev != "lo")
-    state["assigned"] = [format_ip(e.ip) for e in assigned if ip_version(e.ip) == version]
     state["listeners"] += real_listeners(services.host_namespace_of(ns))
     return state
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.control.firewall.blanket_drops import filtered
 from podwire.agents.node.control.state.harmed_connections import anomalies
 from podwire.agents.node.listeners import emulated_listeners
-from podwire.emulator.net.addr import format_ip, format_mac, is_link_local
+from podwire.emulator.net.addr import format_ip, format_mac, ip_version, is_link_local
 from podwire.emulator.net.stack.devices.tunnel import Vxlan
 from podwire.emulator.net.steps import RuleOwner
 
@@ -55,6 +55,9 @@ def namespace_state(ns: NetNs, version: int, *, lean: bool) -> NamespaceState:
         "conntrack_max": ns.netfilter.conntrack.limit,
         "anomalies": anomalies(ns),
         "filtered": filtered(ns, version),
+        "assigned": _assigned(ns, version),
+        # They depend on what the daemons want, so ``inspect`` adds them.
+        "deviations": [],
     }
 
 
@@ -68,13 +71,21 @@ def brief_state(ns: NetNs, version: int = 4) -> NamespaceState:
         "fdb": [],
         "listeners": [],
         "redirects": False,
+        "has_user_rules": False,
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
         "conntrack_max": ns.netfilter.conntrack.limit,
         "anomalies": [],
         "filtered": [],
+        "assigned": [],
+        "deviations": [],
     }
+
+
+def _assigned(ns: NetNs, version: int) -> list[str]:
+    assigned = (each for each in (ns.baseline.addresses if ns.baseline else ()) if each.dev != "lo")
+    return [format_ip(each.ip) for each in assigned if ip_version(each.ip) == version]
 
 
 def _devices(ns: NetNs, version: int) -> list[Device]:
@@ -82,7 +93,7 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
     # Link-local IPv6 addresses are not unique, and no daemon configures them.
     for address in (each for each in ns.addrs(version) if not is_link_local(each.ip)):
         addresses.setdefault(address.dev, []).append(f"{format_ip(address.ip)}/{address.length}")
-    found: list[Device] = [
+    return [
         {
             "name": link.name,
             "kind": link.kind,
@@ -109,10 +120,6 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
         }
         for link in ns.links()
     ]
-    for each in found:
-        if isinstance(device := ns.devices[each["name"]], Vxlan):
-            each["mtu_limit"] = device.mtu_limit()
-    return found
 
 
 def _qdisc_of(ns: NetNs, device: str) -> Impairment | None:

@@ -65,9 +65,6 @@ def as_mismatch(daemon: str, difference: Difference, peer: str) -> Mismatch:
     """Return a difference as plain values."""
     pod = format_ip(difference.pod) if difference.pod else ""
     fields = {**difference._asdict(), "daemon": daemon, "peer": peer, "pod": pod}
-    for optional in ("affects", "diverted", "table_route"):
-        if not fields[optional]:
-            del fields[optional]
     return cast("Mismatch", fields)
 
 
@@ -169,7 +166,7 @@ def _sysctls(ns: NetNs, wants: Wants) -> Iterator[Difference]:
         found = ns.sysctl.read(name, ns.devices)
         if found is not None and found != value:
             device = next((each for each in name.split(".")[3:-1] if each in ns.devices), "")
-            repair = f"sysctl -w {name}={value}"
+            repair = f"sysctl -w {shlex.quote(name)}={value}"
             yield Difference("sysctl", name, str(value), str(found), repair, device=device)
 
 

@@ -34,7 +34,13 @@ _CLIENT_SEQ: Final = 0x1000_0000
 _SERVER_SEQ: Final = 0x2000_0000
 _WINDOW: Final = 0xFFFF
 _TOKEN: Final = b"podwire-diagnose"
-_WORKS: Final[ProbeOutcome] = {"ok": True, "text": "", "answered": True}
+_WORKS: Final[ProbeOutcome] = {
+    "ok": True,
+    "text": "",
+    "answered": True,
+    "round_trip_s": None,
+    "failure": "",
+}
 
 
 class _Socket(NamedTuple):
@@ -194,7 +200,15 @@ class Ends:
 
     def _fail(self, text: str, failure: str) -> None:
         answered = failure != "not-sent"
-        self._finish({"ok": False, "text": text, "answered": answered, "failure": failure})
+        self._finish(
+            {
+                "ok": False,
+                "text": text,
+                "answered": answered,
+                "round_trip_s": None,
+                "failure": failure,
+            }
+        )
 
     def _finish(self, outcome: ProbeOutcome) -> None:
         self.outcome = self.outcome or outcome

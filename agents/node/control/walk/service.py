@@ -31,7 +31,7 @@ class Walks:
         self._walks: dict[int, tuple[ImaginedMachine, asyncio.TimerHandle]] = {}
         self._last = 0
 
-    def serve(self, call: Call) -> tuple[int, list[Report], int]:
+    def serve(self, call: Call) -> tuple[int, list[Report]]:
         """Take the turns of one round.
 
         Returns the number of the walk, the reports, and how many deletions the call has named.
@@ -54,7 +54,7 @@ class Walks:
             machine = ImaginedMachine(self._kernel, self._uplink, switch, records=records)
             number = self._last = self._last + 1
         if not turns:
-            return number, [], 0
+            return number, []
         without = call.param("without", list, None)
         deletions = call.param("deletions", list, [])
         if deletions:
@@ -65,7 +65,7 @@ class Walks:
             reports = machine.take(turns)
         timer = asyncio.get_running_loop().call_later(LEASE_S, self._walks.pop, number)
         self._walks[number] = machine, timer
-        return number, reports, len(deletions)
+        return number, reports
 
     def _take_after(
         self, deletions: list[Any], machine: ImaginedMachine, turns: list[Turn]

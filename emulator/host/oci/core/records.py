@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 # Linux's limit on the name of a file.
 MAX_FILE_NAME: Final = 255
-# Releases before 0.3.0 took a host with capital letters and no dot for a user of Docker Hub.
+# Releases before 0.3.0 stored a host with capital letters and no dot as a user of Docker Hub.
 _MISREAD_HOST: Final = re.compile(rf"^{re.escape(DEFAULT_REGISTRY)}/(?=[^/]*[A-Z][^/]*/)")
 
 
@@ -35,7 +35,7 @@ class StoredImage:
     """One image by one of its names; ``size`` is that of all files.
 
     ``first_user`` is whom the files of the image's user 1 belong to, 0 if all are this user's.
-    ``config.layers`` name the layers' directories, and ``origins`` describe them.  Images from
+    ``config.layers`` name the layers' directories, and ``origins`` describe them.  Images stored
     before 0.3.0 have no origins: they keep their directories, but new images do not share them.
     """
 
@@ -74,7 +74,7 @@ def write_record(image: StoredImage) -> bytes:
 
 
 def read_record(data: bytes) -> StoredImage | None:
-    """Parse a record of this or an earlier release; returns None if it is damaged."""
+    """Parse a record that any release has stored; returns None if it is damaged."""
     try:
         document = json.loads(data)
         fields: dict[str, Any] = {

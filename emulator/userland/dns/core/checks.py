@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.host.control.dns_review import DEFAULT_DOMAIN
 from podwire.emulator.userland.dns.core.cluster import is_address
 from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf, candidates, parse_resolv_conf
 
@@ -54,7 +53,7 @@ def checks(
 
     The full names that ``served`` has with the same records are left out.
     """
-    domain = request.get("domain", DEFAULT_DOMAIN)
+    domain = request["domain"]
     samples: dict[str, list[str]] = {}
     for space, service in () if request["name"] else names.services:
         samples.setdefault(space, []).append(service)
@@ -72,7 +71,7 @@ def checks(
             yield _check(name, config, resolver["libc"], names, domain)._replace(
                 namespace=space,
                 pod=resolver["pods"][0],
-                settings_time=resolver.get("settings_time"),
+                settings_time=resolver["settings_time"],
             )
 
 

@@ -16,7 +16,6 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.control.dns_review import DEFAULT_DOMAIN
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.userland.dns.core import review_texts as texts
 from podwire.emulator.userland.dns.core.checks import absolute_check, checks
@@ -74,11 +73,11 @@ class _Review:
         self._names = _cluster_names(replica, request)
         self._actual = Requirements(replica.given, port, probes)
         ideal = replica.given._replace(cluster=self._names, is_synced=lambda: True)
-        domain = request.get("domain", DEFAULT_DOMAIN)
+        domain = request["domain"]
         self._zone = fqdn(domain)
         self._bench = Bench(replica, Requirements(ideal, port, probes), domain)
         config_map = request["config_map"]
-        files = {path: file["text"] for path, file in request.get("files", {}).items()}
+        files = {path: file["text"] for path, file in request["files"].items()}
         self._stored = Version(config_map["data"]["Corefile"] if config_map else None, files)
         self._is_loaded = self._has_loaded_stored_version()
 
@@ -94,7 +93,7 @@ class _Review:
     @cached_property
     def _repairs(self) -> Repairs:
         name = self._request["name"]
-        undos = self._request.get("undos", ())
+        undos = self._request["undos"]
         return Repairs(self._bench, self._stored, undos, asked=fqdn(name) if name else "")
 
     def result(self) -> DnsReview:
@@ -126,6 +125,9 @@ class _Review:
             "reason": reason,
             "is_in_effect": running is not None and not is_right,
             "captures": [_capture(outcome) for outcome in captured.values()],
+            "is_served": False,
+            "former": None,
+            "ignored": [],
         }
         if live := self._replica.live:
             result["ignored"] = ignored_settings(self._replica.argv, live.unused)
@@ -268,11 +270,11 @@ class _Review:
             earlier = self._outcome(outcome.check, version)
             return earlier is not None and bool(earlier.addresses and earlier.trail.rewritten)
 
-        return bool(self._request.get("undos") and self._repairs.newest_undo(resolved))
+        return bool(self._request["undos"] and self._repairs.newest_undo(resolved))
 
     def _with_expectation(self, check: Check) -> Check:
         """Expect an address for the name of a failed trace if the configuration has one for it."""
-        if not self._request.get("error") or self._own_name_captured(check):
+        if not self._request["error"] or self._own_name_captured(check):
             return check
         if check.service:
             # Only the plugin ``kubernetes`` can omit a Service because it has no endpoints.
@@ -303,7 +305,7 @@ class _Review:
         if trail.rewritten:
             return True
         # A zone that works can rightly respond that a name does not exist.
-        has_failed = self._request.get("error") in ("SERVFAIL", "REFUSED")
+        has_failed = self._request["error"] in ("SERVFAIL", "REFUSED")
         return has_failed and (trail.plugin == "file" or trail.forwarded_zone not in ("", "."))
 
     def _former(self, check: Check) -> Reason | None:
@@ -311,10 +313,8 @@ class _Review:
 
         The target of an alias that fails is such a name too.
         """
-        is_failed_alias = (
-            check.service and check.service.external_name and self._request.get("error")
-        )
-        if (check.service and not is_failed_alias) or not self._request.get("undos"):
+        is_failed_alias = check.service and check.service.external_name and self._request["error"]
+        if (check.service and not is_failed_alias) or not self._request["undos"]:
             return None
         present = self._outcome(check, self._stored)
         if present is None:
@@ -334,7 +334,7 @@ class _Review:
             repair = self._harmless_repair(earlier) or repair
         kind = "dns-answer" if earlier and earlier.addresses else "dns-upstream"
         symptom = texts.response_text(present)
-        if present.trail.upstream and self._request.get("error") in ("timeout", "SERVFAIL"):
+        if present.trail.upstream and self._request["error"] in ("timeout", "SERVFAIL"):
             symptom += f", and gets no answer from its upstream server {present.trail.upstream}"
         reason = Reason(kind, symptom, remedy="")
         return texts.with_repair(reason, repair, self._request)
@@ -353,7 +353,7 @@ class _Review:
         """Return whether an earlier version had other addresses, or a server that may have them."""
         if earlier.addresses:
             return set(earlier.addresses) != set(present.addresses)
-        if not self._request.get("error") or present.addresses:
+        if not self._request["error"] or present.addresses:
             return False
         if not earlier.trail.upstream or earlier.trail.destination == present.trail.destination:
             return False

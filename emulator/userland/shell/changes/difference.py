@@ -143,6 +143,7 @@ def effect(
         "device": device,
         "before": before,
         "after": after,
+        "netns": "",
     }
 
 

@@ -164,6 +164,7 @@ def record_of(entry: Entry) -> NodeChange:
         "daemon": entry.daemon,
         "command": list(entry.command),
         "pid": entry.pid,
+        "is_job_running": None,
         "effects": list(islice(entry.effects(), MAX_EFFECTS)),
         "is_in_effect": undo.is_in_effect,
         "undo": commands if len(commands) <= MAX_UNDO_COMMANDS else [],

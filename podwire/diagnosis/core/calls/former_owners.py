@@ -73,7 +73,7 @@ def _takes(change: ObjectChange, value: str | int) -> bool:
     """Return whether a change of a Service can have taken an address or a node port from it."""
     if value in _values_of(change["before"]):
         return value not in _values_of(change["after"])
-    if value not in change.get("held", ()):
+    if value not in change["held"]:
         return False
     if change["after"] is None:
         return True

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 def cause_in_program(call: FailedCall, pod: Object, evidence: Evidence) -> Finding | None:
     """Return why a program's lookup fails, given that its pod's resolver would succeed."""
-    server = call.get("name_server")
+    server = call["name_server"]
     # Settings with which the lookup has worked are not the mistake.
     if not server or call["has_succeeded"]:
         return None
@@ -34,7 +34,7 @@ def cause_in_program(call: FailedCall, pod: Object, evidence: Evidence) -> Findi
     if finding := other_name_server(server, pod, evidence):
         return finding
     full_name = name.in_full(evidence)
-    if not call.get("is_absolute") or call["name"] == full_name:
+    if not call["is_absolute"] or call["name"] == full_name:
         return None
     cause = f"The program uses no search domains, so it needs the name {full_name}."
     remedy = f"Use the name {full_name}"

@@ -98,7 +98,7 @@ def _lost_calls(evidence: Evidence) -> list[tuple[float, str, str]]:
         if loss.flow["protocol"] in ("tcp", "udp"):
             calls.append((loss.period.ended_s, loss.flow["source"], loss.flow["dialed"]))
     for _, history in histories(evidence):
-        for connection in history.get("unanswered", ()):
+        for connection in history["unanswered"]:
             calls.append((connection["age_s"], connection["source"], connection["dialed"]))
     return sorted(call for call in calls if call[0] <= RECENT_S)
 

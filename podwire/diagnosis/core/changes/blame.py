@@ -115,7 +115,7 @@ def _about_released_address(
     failed = [each for each in attempt.made_for("connect") if each.failed] if attempt else []
     if not failed or not is_unused(failed[0].address, evidence):
         return None
-    if failed[0].address not in undo.change.get("held", ()):
+    if failed[0].address not in undo.change["held"]:
         return None
     cause = (
         f"No machine or Service has the address {failed[0].address}, and Service {undo.key.name} "

@@ -203,10 +203,10 @@ def _of_machines(scope: Scope, attempt: Attempt | None, evidence: Evidence) -> I
     """Yield the changes on machines that touch a scope and are still in effect."""
     versions = (evidence.version,) if attempt else evidence.versions
     for name, node in evidence.nodes.items():
-        if "history" not in node:
-            continue
         history = node["history"]
-        for record in reversed(history.get("changes", ())):
+        if history is None:
+            continue
+        for record in reversed(history["changes"]):
             if record["is_in_effect"] and touches_on(name, record, scope, versions):
                 change = replace(of_machine(name, record), age_s=history["now"] - record["time"])
                 yield _Touching(

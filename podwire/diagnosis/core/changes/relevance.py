@@ -129,7 +129,7 @@ def has_released_an_address(change: ObjectChange, scope: Scope, evidence: Eviden
     types = [dig(version, "spec", "type") for version in (change["before"], change["after"])]
     if not scope.needs_balancer or types[0] != "LoadBalancer" or types[1] == "LoadBalancer":
         return False
-    former = scope.addresses.intersection(change.get("held", scope.addresses))
+    former = scope.addresses.intersection(change["held"] or scope.addresses)
     return any(is_unused(address, evidence) for address in former)
 
 

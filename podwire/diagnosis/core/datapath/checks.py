@@ -92,7 +92,7 @@ def _check_namespace(place: NetworkNamespace, evidence: Evidence) -> Iterator[Fi
 
 def _check_deviations(place: NetworkNamespace, evidence: Evidence) -> Iterator[Finding]:
     """Yield the deviations that usually harm; others count only if a flow fails by them."""
-    for deviation in place.state.get("deviations", ()):
+    for deviation in place.state["deviations"]:
         if place.is_machine and is_replaced(evidence, place.node, deviation):
             continue
         if _fails_reverse_path_check(place, deviation, evidence):
@@ -121,7 +121,7 @@ def _fails_reverse_path_check(
     owner = evidence.owners.get(deviation["subject"].removesuffix("/32"))
     if owner is None or owner.node == place.node:
         return False
-    device = place.device(deviation.get("device", ""))
+    device = place.device(deviation["device"])
     return device is not None and device["kind"] == "bridge"
 
 

@@ -123,7 +123,7 @@ def _in_version_of(
 def _default_deny(place: NetworkNamespace, rule: MatchedRule) -> Mismatch | None:
     """Return the node's report that a rule drops all that is left at a chain's end, or None."""
     chain = f"{rule['table']} {rule['chain']}"
-    for deviation in place.state.get("deviations", ()):
+    for deviation in place.state["deviations"]:
         is_this_rule = deviation["subject"] == chain and deviation["wanted"] == str(rule["number"])
         if deviation["kind"] == "default-deny" and is_this_rule:
             return deviation
@@ -223,7 +223,7 @@ def _pod_range_of(address: str, evidence: Evidence) -> str:
     """Return the range from which pods get an address; "" if it is in none."""
     if node_at(address, evidence) and parse_address(address) in evidence.topology.by_address:
         return ""  # the ranges of a shared network overlap
-    reported_ranges = (node.get("pod_ranges", ()) for node in evidence.nodes.values())
+    reported_ranges = (node["pod_ranges"] for node in evidence.nodes.values())
     pools = next(filter(None, reported_ranges), ())
     for each in only((*pools, evidence.pod_cidr), version_of(address)):
         if parse_address(address) in Prefix.parse_any(each):
@@ -378,7 +378,7 @@ def age_of(rule: MatchedRule, key: tuple[str, str], evidence: Evidence) -> float
 def age_of_drop(place: NetworkNamespace, drop: Step, evidence: Evidence) -> float:
     """Return for how long a firewall has dropped a packet; infinity if the journal lacks that."""
     if change := evidence.blocking_changes.get((place.node, packet_of(drop))):
-        return evidence.nodes[place.node]["history"]["now"] - change["time"]
+        return evidence.history_of(place.node)["now"] - change["time"]
     assert drop["rule"] is not None
     age_s = age_of(drop["rule"], place.key, evidence)
     return math.inf if age_s is None else age_s

@@ -87,7 +87,7 @@ def _contains_any(name: str, parts: Iterable[str]) -> bool:
 
 def _rate_sysctl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Guilt:
     """Rate a changed sysctl by whether the kernel consults it for this kind of loss."""
-    name, device = deviation["subject"], deviation.get("device", "")
+    name, device = deviation["subject"], deviation["device"]
     if name.endswith("disable_ipv6"):
         return _rate_disabled_ipv6(loss, place, deviation)
     if device and device not in loss.devices_at(place):
@@ -123,7 +123,7 @@ def _rate_ttl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Guilt
 
 def _rate_device(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Guilt:
     """Rate a device that cannot carry packets, or has lost its address."""
-    is_used = deviation.get("device") in loss.devices_at(place)
+    is_used = deviation["device"] in loss.devices_at(place)
     is_veth_of_pod = bool(deviation["pod"])
     if is_veth_of_pod:
         return _likely_if(is_used and loss.is_in_transit)
@@ -139,7 +139,7 @@ def _rate_link_layer(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -
         has_symptom = loss.reason == "fdb_miss"
     else:
         has_symptom = loss.reason in ("not_for_us", "neigh_failed", "")
-    return _possible_if(has_symptom and deviation.get("device") in loss.devices_at(place))
+    return _possible_if(has_symptom and deviation["device"] in loss.devices_at(place))
 
 
 def _rate_disabled_ipv6(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Guilt:
@@ -213,7 +213,7 @@ def _is_stray(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> b
     """Return whether a route that no daemon wants can be a fault by itself."""
     if is_static_router(evidence, place.node) or _leads_to_its_pod(route, place, evidence):
         return False
-    if route.get("table") in ("main", "local"):
+    if route["table"] in ("main", "local"):
         return True
     # Another table has an effect only through an ip rule, which is usually the fault.
     return _overrides_earlier_route(route, place, evidence)
@@ -221,7 +221,7 @@ def _is_stray(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> b
 
 def _leads_to_its_pod(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> bool:
     """Return whether it is a plain host route to a pod's own veth, as a user's CNI plugin adds."""
-    veth = place.device(route.get("device", ""))
+    veth = place.device(route["device"])
     address, _, length = route["subject"].partition("/")
     if veth is None or veth["master"] or length != ("32" if place.version == 4 else "128"):
         return False
@@ -241,7 +241,7 @@ def _overrides_earlier_route(route: Mismatch, place: NetworkNamespace, evidence:
     network, length = route["subject"].partition("/")[0], prefix_length(route["subject"])
     earlier_kinds = set()
     for other in deviations_at(place, evidence):
-        if other == route or other.get("table") != route.get("table"):
+        if other == route or other["table"] != route["table"]:
             continue
         if not is_within(network, other["subject"]) or prefix_length(other["subject"]) > length:
             continue
@@ -290,7 +290,7 @@ def _rate_rules_of_pod(loss: Loss, place: NetworkNamespace, deviation: Mismatch)
     pod = deviation["pod"]
     lacks_reply = loss.is_reply or bool(loss.unmasqueraded)
     needs_masquerading = lacks_reply and all(step["event"] != "snat" for step in requests)
-    if deviation.get("affects") == EGRESS:
+    if deviation["affects"] == EGRESS:
         is_own = requests[0]["header"]["src"] == pod
         is_to_pod = loss.exchange.receiver[0] in loss.evidence.pods_by_address
         return _likely_if(is_own and needs_masquerading and not is_to_pod)

@@ -139,7 +139,7 @@ class Loss:
         if not self.bgp_prefixes:
             return
         for name, node in self.evidence.nodes.items():
-            for deviation in node["namespaces"][0].get("deviations", ()):
+            for deviation in node["namespaces"][0]["deviations"]:
                 is_announced = deviation["kind"] in _ANNOUNCED_DEVIATIONS
                 if is_announced and deviation["subject"] in self.bgp_prefixes:
                     yield name

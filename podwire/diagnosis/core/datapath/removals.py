@@ -200,7 +200,7 @@ def _needs_route(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
 
 
 def _routing_rules(place: NetworkNamespace) -> list[str]:
-    deviations = place.state.get("deviations", ())
+    deviations = place.state["deviations"]
     return [each["found"] for each in deviations if each["kind"] == "foreign-rule"]
 
 

@@ -252,4 +252,8 @@ def _reset_sysctls(place: NetworkNamespace, evidence: Evidence) -> Iterator[Mism
                 "wanted": effect["before"],
                 "found": effect["after"],
                 "device": effect["device"],
+                "table": "",
+                "affects": "",
+                "diverted": "",
+                "table_route": "",
             }

@@ -50,7 +50,7 @@ def gateway_for(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> str
     in_table = [
         route
         for route in place.state["routes"]
-        if route["table"] == deviation.get("table") and is_within(dialed, route["dst"])
+        if route["table"] == deviation["table"] and is_within(dialed, route["dst"])
     ]
     route = max(in_table, key=lambda each: int(each["dst"].partition("/")[2]), default=None)
     if route is None or not route["via"] or (kind == "foreign-route" and route["dst"] != prefix):

@@ -314,7 +314,7 @@ def _check_captures(evidence: Evidence) -> Iterator[Finding]:
     """Yield one finding for each resolver with a search domain that hides Services."""
     by_pod: dict[tuple[str, str], DnsCapture] = {}
     for review in evidence.dns_reviews.values():
-        for capture in review.get("captures", ()):
+        for capture in review["captures"]:
             by_pod.setdefault((capture["namespace"], capture["pod"]), capture)
     for capture in by_pod.values():
         if finding := captured(capture, evidence):

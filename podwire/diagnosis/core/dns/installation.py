@@ -3,7 +3,7 @@
 Users may customize these objects, so a difference alone is no fault.  It is reported only after a
 failure that it can cause.  For example, if CoreDNS cannot pull its image, a changed ``image`` is
 named as the cause, but changed ``replicas`` are not.  Unlike the journal, this comparison also
-finds edits that are old, or that the control plane of a release before 0.4.0 has not recorded.
+finds edits that are old.
 """
 
 from __future__ import annotations

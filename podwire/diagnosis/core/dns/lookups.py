@@ -80,8 +80,8 @@ def is_known_name(attempt: Attempt, finding: Finding | None) -> bool:
     if finding is not None and finding.kind == FindingKind.NAME_DELETED:
         return True
     for review in attempt.dns_reviews.values():
-        former = review.get("former")
-        if review.get("is_served") or (former and finding and former.kind == finding.kind):
+        former = review["former"]
+        if review["is_served"] or (former and finding and former.kind == finding.kind):
             return True
     return False
 
@@ -89,7 +89,7 @@ def is_known_name(attempt: Attempt, finding: Finding | None) -> bool:
 def _explain_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain a trace whose target is cluster DNS itself, unless the network lost its probe."""
     for exchange in attempt.exchanges:
-        if any(step.get("origin") == DropOrigin.DNS_FAULT for step in exchange.steps):
+        if any(step["origin"] == DropOrigin.DNS_FAULT for step in exchange.steps):
             return server.not_responding()
     service = server.dns_service(evidence)
     queries = [exchange for exchange in attempt.exchanges if _is_query_to(service, exchange)]
@@ -193,7 +193,7 @@ class _LookupCase:
         pod, servers, evidence = self._pod, self._lookup.servers, self._evidence
         if pod is None:
             return None
-        is_served = any(review.get("is_served") for review in self._attempt.dns_reviews.values())
+        is_served = any(review["is_served"] for review in self._attempt.dns_reviews.values())
         is_in_cluster = self._service is not None or is_served
         if is_in_cluster and (finding := clients.asks_node(pod, evidence)):
             return finding
@@ -236,7 +236,7 @@ class _LookupCase:
     def _former_answer(self) -> Finding | None:
         """Return the change of CoreDNS's configuration that has altered the name's answer."""
         for review in self._attempt.dns_reviews.values():
-            if reason := review.get("former"):
+            if reason := review["former"]:
                 return finding_of(node="", reason=reason)
         return None
 
@@ -253,7 +253,7 @@ class _LookupCase:
     def _why_captured(self) -> Finding | None:
         """Return a finding if a wildcard in a search domain of the pod has answered."""
         for review in self._attempt.dns_reviews.values():
-            for capture in review.get("captures", ()):
+            for capture in review["captures"]:
                 return clients.captured(capture, self._evidence)
         return None
 

@@ -403,7 +403,7 @@ def _with_namespace_hint(finding: Finding, name: str, evidence: Evidence) -> Fin
 
 def _why_rewritten_fails(answer: DnsAnswer, evidence: Evidence) -> Finding | None:
     """Explain a name that the Corefile turns into that of a Service without an address."""
-    target = answer.get("rewritten", "")
+    target = answer["rewritten"]
     is_in_cluster = target.endswith(f".{evidence.cluster_domain}")
     name = parse_name(target, "default", evidence) if is_in_cluster else None
     if name is None:

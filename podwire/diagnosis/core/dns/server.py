@@ -222,7 +222,7 @@ def _logged_failure(service: Object, evidence: Evidence) -> Finding | None:
 def _missing_name_server(error: str, pod: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if CoreDNS's error is due to the resolv.conf that it gets from its node."""
     node = machine_of(pod["spec"].get("nodeName", ""), evidence)
-    address = evidence.nodes[node].get("missing_name_server") if node in evidence.nodes else None
+    address = evidence.nodes[node]["missing_name_server"] if node in evidence.nodes else None
     if not address or not _NO_UPSTREAM.search(error):
         return None
     write = on_node(node, [("sh", "-c", f"echo nameserver {address} > /etc/resolv.conf")])

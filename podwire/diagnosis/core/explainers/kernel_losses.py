@@ -290,7 +290,7 @@ def _misaddressed(exchange: Exchange, evidence: Evidence) -> Finding | None:
             continue
         ip = step["next_hop"] or step["header"]["dst"]
         for entry in place.state["neighbours"]:
-            is_used = entry["ip"] == ip and entry.get("mac") == step["mac"]
+            is_used = entry["ip"] == ip and entry["mac"] == step["mac"]
             if is_used and _neighbour_state(place, ip, entry["device"]) == "permanent":
                 return _describe_entry(place, ip, entry["device"], step["mac"], evidence)
     return None

@@ -148,6 +148,6 @@ def _overriding(loss: Loss, place: NetworkNamespace, root: Obstacle) -> Finding:
         problem = sentence(place, max(needed, key=lambda each: prefix_length(each["subject"])))
     else:
         problem = f"On {place}, '{root.deviations[0]['found']}' diverts packets to {loss.address}"
-        if len({each.get("table_route") for each in root.deviations}) == 1:
+        if len({each["table_route"] for each in root.deviations}) == 1:
             problem += table_route_clause(root.deviations[0])
     return replace(root.finding, cause=f"{problem}, so {loss.fate}.", is_note=False)

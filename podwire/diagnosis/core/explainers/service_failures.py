@@ -181,7 +181,7 @@ def _not_routed_from_outside(
 
 def _is_refused(exchange: Exchange, evidence: Evidence) -> bool:
     """Return whether a probe found no socket at its receiver, and the port is still closed."""
-    is_dropped = any(step.get("reason") == "no_socket" for step in exchange.steps)
+    is_dropped = any(step["reason"] == "no_socket" for step in exchange.steps)
     # For a real program, the host's kernel refuses the packet after its delivery.
     is_refused_by_host = exchange.result == "refused" and arrival(exchange.steps) is not None
     if not (is_dropped or is_refused_by_host):

@@ -110,7 +110,7 @@ def planned_flows(evidence: Evidence) -> list[Flow]:
 def server_of(flow: Flow, evidence: Evidence) -> str:
     """Return the server if a flow is a node's own connection to the API server or etcd, else ""."""
     if flow.node in evidence.nodes and flow.source not in evidence.pods_by_address:
-        for server in evidence.nodes[flow.node].get("servers", ()):
+        for server in evidence.nodes[flow.node]["servers"]:
             if (server["address"], server["port"]) == (flow.address, flow.port):
                 return server["name"]
     return ""
@@ -303,7 +303,7 @@ class _Plan:
         """Connect each node with the API server and etcd; its open connections can hide a fault."""
         evidence = self._evidence
         for node in self._nodes:
-            for server in evidence.nodes[node.node].get("servers", ()):
+            for server in evidence.nodes[node.node]["servers"]:
                 is_running = server["name"] not in evidence.outages
                 if is_running and version_of(server["address"]) == evidence.version:
                     yield node.to(_Target(server["address"], server["port"], "tcp"))
@@ -419,7 +419,7 @@ class _Plan:
 def _is_changed(state: NodeState) -> bool:
     """Return whether a machine's kernel differs from what its daemons want."""
     root = state["namespaces"][0]
-    return bool(state["mismatches"] or root.get("deviations") or root.get("has_user_rules"))
+    return bool(state["mismatches"] or root["deviations"] or root["has_user_rules"])
 
 
 def _has_all_sessions(state: NodeState) -> bool:

@@ -32,7 +32,7 @@ MAX_TARGETS: Final = 2
 def depends_on_next_hop(share: float, exchanges: Iterable[Exchange]) -> bool:
     """Return whether only a share of a flow's connections fail, after a choice of next hops."""
     steps = (step for exchange in exchanges for step in exchange.steps)
-    return share < 1 and any(step.get("next_hops") for step in steps)
+    return share < 1 and any(step["next_hops"] for step in steps)
 
 
 def multipath_flows(evidence: Evidence) -> list[Flow]:

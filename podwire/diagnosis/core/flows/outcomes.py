@@ -188,7 +188,7 @@ def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:
 def unchecked(machine: str, error: str) -> Finding:
     """Return the note about a machine that did not follow the flows."""
     cause = f"The connections through {machine} were not checked ({error})"
-    remedy = "Try again. If an earlier release started the machine, restart it."
+    remedy = "Try again."
     finding = about_machine(FindingKind.NOT_CHECKED, Depth.UNKNOWN, machine, cause, remedy)
     return replace(finding, is_note=True)
 

@@ -122,7 +122,7 @@ def _elsewhere(deletion: Deletion, evidence: Evidence) -> list[Deletion]:
     found = []
     for place in places(_view_of(deletion, evidence)):
         if place.is_machine and place.node != own.node:
-            repairs = (reported(each["repair"]) for each in place.state.get("deviations", ()))
+            repairs = (reported(each["repair"]) for each in place.state["deviations"])
             if any(e and place.deletion(e).command == deletion.command for e in repairs):
                 found.append(deletion._replace(node=place.node))
     return found[: MAX_REPAIRED - 1]
@@ -278,7 +278,7 @@ def _leads_to_users_link(place: NetworkNamespace, route: Route, evidence: Eviden
         return True
     if not route["via"]:
         return False
-    added = (e for e in place.state.get("deviations", ()) if e["kind"] == "foreign-address")
+    added = (e for e in place.state["deviations"] if e["kind"] == "foreign-address")
     if any(_is_in(ip_network(route["via"]), ip_network(e["found"], strict=False)) for e in added):
         return True
     gateway = place_with(evidence, route["via"])

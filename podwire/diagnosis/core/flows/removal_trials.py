@@ -100,7 +100,7 @@ def _may_use(machine: str, address: str, evidence: Evidence) -> bool:
     """An address in the pod range is reached by accident, unless a user has routed it."""
     if not is_within(address, evidence.pod_cidr):
         return True
-    deviations = evidence.nodes[machine]["namespaces"][0].get("deviations", ())
+    deviations = evidence.nodes[machine]["namespaces"][0]["deviations"]
     of_user = (each for each in deviations if each["kind"] in ("foreign-route", "foreign-address"))
     return any(is_within(address, each["subject"]) for each in of_user)
 

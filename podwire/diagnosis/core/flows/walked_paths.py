@@ -225,7 +225,13 @@ class Path:
         if self.stage != CONNECT:
             purpose = "full-size"
             text = "small packets pass, but a full-size one is lost"
-        outcome = self.outcome or {"ok": False, "text": text, "answered": False, "failure": ""}
+        outcome = self.outcome or {
+            "ok": False,
+            "text": text,
+            "answered": False,
+            "round_trip_s": None,
+            "failure": "",
+        }
         probe = {"kind": self.flow.protocol, "dst": self.flow.address, "port": self.flow.port}
         steps = with_directions(self.steps, routers) if routers else self.steps
         exchange = probed(purpose, cast("Any", probe), outcome, steps).exchange

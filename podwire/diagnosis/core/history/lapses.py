@@ -60,7 +60,7 @@ def lapsing_things(evidence: Evidence) -> Sequence[Lapsing]:
 def _lapsing_things(evidence: Evidence) -> list[Lapsing]:
     things = []
     for name, history in histories(evidence):
-        for record in history.get("lapses", ()):
+        for record in history["lapses"]:
             periods = merged(Period(*ages) for ages in record["ages"])
             if not periods:
                 continue
@@ -76,8 +76,7 @@ def last_injection_s(evidence: Evidence) -> float:
     """Return the age of the last injection or healing of a fault; 0 while one is active."""
     ages = [math.inf if evidence.last_fault_s is None else evidence.last_fault_s]
     for _, history in histories(evidence):
-        if "faulty_until" in history:
-            ages.append(history["now"] - history["faulty_until"])
+        ages.append(history["now"] - history["faulty_until"])
     return min(ages)
 
 

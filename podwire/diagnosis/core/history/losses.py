@@ -54,7 +54,7 @@ class Loss(NamedTuple):
 def histories(evidence: Evidence) -> Iterator[tuple[str, NodeHistory]]:
     """Yield each machine that has reported its history, with that history."""
     for name, state in (evidence.origin or evidence).nodes.items():
-        if history := state.get("history"):
+        if history := state["history"]:
             yield name, history
 
 
@@ -67,14 +67,14 @@ def _losses(evidence: Evidence) -> list[Loss]:
     probed = []
     for _, history in histories(evidence):
         now = history["now"]
-        probed += [Period(now - began, now - ended) for began, ended in history.get("probed", ())]
+        probed += [Period(now - began, now - ended) for began, ended in history["probed"]]
     probed = merged(probed)
     losses = []
     for name, history in histories(evidence):
         for flow in history["drops"]:
             if flow["reason"] in _EXPECTED_REASONS or _ROUTINE_RULE.search(flow["detail"]):
                 continue
-            for outage in flow.get("outages", ()):
+            for outage in flow["outages"]:
                 period = Period(history["now"] - outage["first"], history["now"] - outage["last"])
                 if period.ended_s <= MAX_AGE_S and not _is_of_probes(flow, period, probed):
                     losses.append(Loss(name, flow, period, outage["packets"]))

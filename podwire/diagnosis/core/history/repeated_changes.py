@@ -88,9 +88,10 @@ class Repeated(NamedTuple):
     def of_job(self) -> NodeChange | None:
         """The last change of the thing by a machine's job that loops; a repair may follow it."""
         changes = [entry.on_node for entry in self.of_thing if entry.on_node]
-        pids = [change.get("pid") for change in changes]
+        pids = [change["pid"] for change in changes]
         for change in reversed(changes[-MIN_FAILURES:]):
-            if "is_job_running" in change and pids.count(change["pid"]) >= MIN_FAILURES:
+            is_of_job = change["is_job_running"] is not None
+            if is_of_job and pids.count(change["pid"]) >= MIN_FAILURES:
                 return change
         return None
 
@@ -102,7 +103,7 @@ class Repeated(NamedTuple):
     @property
     def is_of_program(self) -> bool:
         """Whether the journal shows that one job or container has repeated the change."""
-        pids = [entry.on_node.get("pid") for entry in self.entries if entry.on_node]
+        pids = [entry.on_node["pid"] for entry in self.entries if entry.on_node]
         has_one_process = bool(pids and pids[-1]) and pids.count(pids[-1]) >= MIN_FAILURES
         return has_one_process or self.of_job is not None
 
@@ -121,7 +122,7 @@ class Repeated(NamedTuple):
         repetitions = self.periods
         # A job is no person, so its second repetition is enough.
         if change := self.of_job:
-            return change["is_job_running"] and is_flapping(repetitions, at_least=2)
+            return bool(change["is_job_running"]) and is_flapping(repetitions, at_least=2)
         if not is_flapping(repetitions):
             return False
         return self.is_of_program or self.is_regular or len(repetitions) >= MANY_REPETITIONS
@@ -137,7 +138,7 @@ class Repeated(NamedTuple):
         last = self.entries[-1]
         if last.on_node is None:
             return []
-        changes = evidence.nodes[last.node]["history"].get("changes", ())
+        changes = evidence.history_of(last.node)["changes"]
         same = last.on_node["netns"], last.on_node["command"]
         return [c for c in changes if c["is_in_effect"] and (c["netns"], c["command"]) == same]
 
@@ -158,7 +159,7 @@ class Repeated(NamedTuple):
         commands = []
         repairs = [entry.on_node for entry in self.of_thing if entry.action != last.action]
         repair = repairs[-1] if repairs else None
-        if repair and (repair.get("pid"), repair["netns"]) == (self.job, "root"):
+        if repair and (repair["pid"], repair["netns"]) == (self.job, "root"):
             advice += ", and run its repair once more"
             commands.append(repair["command"])
         # A device that comes up again does not get its routes and neighbor entries back.
@@ -183,7 +184,7 @@ def _entries(evidence: Evidence) -> list[Entry]:
         age_s, key = evidence.journal_time - change["time"], key_of(object_of(change))
         entries.append(Entry(age_s, key, _action_of(change), "", of_object=change))
     for name, history in histories(evidence):
-        for command in history.get("changes", ()):
+        for command in history["changes"]:
             age_s, thing = history["now"] - command["time"], (name, *_thing_of(command))
             entries.append(Entry(age_s, thing, tuple(command["command"]), name, on_node=command))
     recent = [entry for entry in entries if entry.age_s <= MAX_AGE_S]

@@ -53,7 +53,7 @@ def of_object_among(change: ObjectChange, objects: Mapping[ObjectKey, Object]) -
 
 def _remains_without_undo(change: ObjectChange, current: Object | None) -> bool:
     """Return whether a change whose values are unknown may still have its effect."""
-    if not change["is_partial"] or change.get("is_replaced"):
+    if not change["is_partial"] or change["is_replaced"]:
         return False
     return (current is None) == (change["after"] is None)
 

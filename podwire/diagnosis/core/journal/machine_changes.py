@@ -53,7 +53,7 @@ class Made(NamedTuple):
     @property
     def netns(self) -> str:
         """The namespace of the effect."""
-        return self.effect.get("netns", self.change["netns"])
+        return self.effect["netns"] or self.change["netns"]
 
     @property
     def has_replaced_route(self) -> bool:
@@ -74,9 +74,9 @@ def _index(evidence: Evidence) -> Mapping[tuple[str, str], Sequence[Made]]:
     """Return the effects by machine and namespace, newest first."""
     found: dict[tuple[str, str], list[Made]] = {}
     for name, node in evidence.nodes.items():
-        if "history" not in node:
+        if node["history"] is None:
             continue
-        for made in _effects(name, node["history"].get("changes", ()), node["history"]["now"]):
+        for made in _effects(name, node["history"]["changes"], node["history"]["now"]):
             if made.change["is_in_effect"] and made.effect["version"] in (0, evidence.version):
                 found.setdefault((name, made.netns), []).append(made)
     return {key: made[::-1] for key, made in found.items()}
@@ -88,7 +88,7 @@ def _effects(node: str, changes: Sequence[NodeChange], now: float) -> Iterator[M
     original: set[tuple[str, ...]] = set()
     for change in changes:
         for effect in change["effects"]:
-            subject = (effect.get("netns", change["netns"]), effect["kind"], effect["subject"])
+            subject = (effect["netns"] or change["netns"], effect["kind"], effect["subject"])
             before, after = (*subject, effect["before"]), (*subject, effect["after"])
             is_removal = bool(effect["before"]) and before in built
             is_reversal = is_removal and after in original
@@ -137,7 +137,7 @@ def _has_made(effect: KernelEffect, deviation: Mismatch) -> bool:
         return any(effect[side].startswith(aspect) for side in ("before", "after"))
     if deviation["kind"] == "foreign-route":
         table = effect["after"].partition(" table ")[2].partition(" ")[0] or "main"
-        return bool(effect["after"]) and table == deviation.get("table", "main")
+        return bool(effect["after"]) and table == deviation["table"]
     return True
 
 
@@ -169,7 +169,7 @@ def undo_everywhere(node: str, change: NodeChange, evidence: Evidence) -> str:
 def repetitions(node: str, change: NodeChange, evidence: Evidence) -> list[Made]:
     """Return an effect of the same change for each other machine that a remedy repairs."""
     found = []
-    age_s = evidence.nodes[node]["history"]["now"] - change["time"]
+    age_s = evidence.history_of(node)["now"] - change["time"]
     for (other, netns), effects in evidence.derived(_index).items():
         if other == node or netns != change["netns"]:
             continue

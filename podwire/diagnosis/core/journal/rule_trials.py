@@ -49,4 +49,4 @@ def packets_to_try(
 
 def _has_changes(name: str, evidence: Evidence) -> bool:
     node = evidence.nodes.get(name)
-    return node is not None and "history" in node and bool(node["history"].get("changes"))
+    return node is not None and node["history"] is not None and bool(node["history"]["changes"])

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_changes import DroppedPacket, NodeChange
-    from podwire.emulator.host.control.node_state import NamespaceState, NodeState
+    from podwire.emulator.host.control.node_state import NamespaceState, NodeHistory, NodeState
     from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.supervisor_messages import Outage
     from podwire.emulator.kube.changes.records import ObjectChange, ObjectKey
@@ -169,13 +169,19 @@ class Evidence:
         if self.journal_time:
             return self.journal_time + self.journal_age_s
         nodes = (self.origin or self).nodes.values()
-        times = (node["history"]["now"] for node in nodes if "history" in node)
+        times = (node["history"]["now"] for node in nodes if node["history"])
         return max(times, default=0.0)
+
+    def history_of(self, name: str) -> NodeHistory:
+        """Return the history of a machine whose journal has a change that is being explained."""
+        history = self.nodes[name]["history"]
+        assert history is not None
+        return history
 
     @cached_property
     def cluster_domain(self) -> str:
         """The domain in which the kubelets make pods search for Services."""
-        domains = (node.get("cluster_domain") for node in self.nodes.values())
+        domains = (node["cluster_domain"] for node in self.nodes.values())
         return next(filter(None, domains), DEFAULT_DOMAIN)
 
     @cached_property
@@ -233,7 +239,7 @@ class Evidence:
         # The kubelets know them even while the API server is down.
         names: dict[str, str] = {}
         for node in self.nodes.values():
-            names |= node.get("pod_names", {})
+            names |= node["pod_names"]
         for address, pod in self.pods_by_address.items():
             owner = self.owners.get(address)
             if owner and owner.namespace["name"] != "root":
@@ -251,7 +257,7 @@ class Evidence:
                 owner = Owner(name, namespace)
                 for address in _device_addresses(namespace):
                     on_devices[address] = owner
-                for address in namespace.get("assigned", ()):
+                for address in namespace["assigned"]:
                     assigned[address] = owner
         return on_devices | assigned
 

@@ -99,7 +99,7 @@ def service_in(service: Object, version: int) -> Object:
 
 def node_in(state: NodeState, version: int) -> NodeState:
     """Return a node's state with the kernel's part of one version."""
-    of_version: Mapping[str, object] = state.get("versions", {}).get(str(version)) or {}
+    of_version: Mapping[str, object] = state["versions"].get(str(version)) or {}
     return cast("NodeState", {**state, **of_version})
 
 

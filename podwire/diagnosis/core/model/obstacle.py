@@ -180,10 +180,7 @@ def words(line: str | Sequence[str]) -> tuple[str, ...]:
 
 def reported(repair: str) -> Sequence[str]:
     """Return the arguments of a node's repair command, which the node has quoted for a shell."""
-    try:
-        return shlex.split(repair)
-    except ValueError:  # Releases before 0.3.0 did not quote names.
-        return words(repair)
+    return shlex.split(repair)
 
 
 def on_node(node: str, commands: Iterable[str | Sequence[str]]) -> str:

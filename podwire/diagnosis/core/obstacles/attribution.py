@@ -87,7 +87,7 @@ def _session_fault(
         return None
     key = finding.subject.namespace, finding.subject.name
     for name, node in evidence.nodes.items():
-        pods = (each for each in node.get("system_pods", ()) if BIRD in each["daemons"])
+        pods = (each for each in node["system_pods"] if BIRD in each["daemons"])
         if key not in ((each["namespace"], each["pod"]) for each in pods):
             continue
         down = [each for each in node["sessions"] if each["daemon"] == BIRD and not each["up"]]

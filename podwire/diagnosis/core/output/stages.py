@@ -207,7 +207,7 @@ class _Builder:
         if previous["outer"] is None:
             return _Milestone("tunnel", _tunnel_text(step["device"] or previous["device"], outer))
         # The route of a tunnel's packet is of interest only if it is one of several.
-        if step["route"] and step.get("next_hops"):
+        if step["route"] and step["next_hops"]:
             return _Milestone("route", _choice_text(step))
         return None
 
@@ -302,8 +302,8 @@ class _Builder:
             "machines": _machines(described),
             "rule": rule,
             "route": route,
-            "in_device": step.get("in_device", "") if step["route"] else "",
-            "next_hops": step.get("next_hops", []),
+            "in_device": step["in_device"] if step["route"] else "",
+            "next_hops": step["next_hops"],
             "before": described[0]["header"],
             "after": step["header"],
             "outer": step["outer"],
@@ -387,7 +387,7 @@ def _choice_text(step: Step) -> str:
     route = step["route"]
     assert route is not None
     others = []
-    for hop in step.get("next_hops", ()):
+    for hop in step["next_hops"]:
         if (hop["via"], hop["device"]) == (route["via"], route["device"]):
             continue
         others.append(f"{hop['via']} dev {hop['device']}".strip())

@@ -128,7 +128,7 @@ def probed(
         steps=tuple(steps),
         endpoint=endpoint,
         endpoint_port=endpoint_port,
-        round_trip_s=outcome.get("round_trip_s"),
+        round_trip_s=outcome["round_trip_s"],
     )
     return Probed(probe, exchange, answered=outcome["answered"])
 
@@ -158,7 +158,13 @@ def interrupted(probe: PlannedProbe, steps: Sequence[Step]) -> Probed | None:
     for index, step in enumerate(steps):
         if step["reason"] == "no_socket" and place_of(step) not in ends:
             text = f"{step['node']} reset the connection"
-            outcome: ProbeOutcome = {"ok": False, "text": text, "answered": True, "failure": ""}
+            outcome: ProbeOutcome = {
+                "ok": False,
+                "text": text,
+                "answered": True,
+                "round_trip_s": None,
+                "failure": "",
+            }
             return probed("full-size", probe, outcome, steps[: index + 1])
     return None
 
@@ -167,7 +173,7 @@ def result_of(outcome: ProbeOutcome) -> Result:
     """Classify the outcome of a probe."""
     if outcome["ok"]:
         return "ok" if outcome["answered"] else "no-reply"
-    failure = outcome.get("failure", "")
+    failure = outcome["failure"]
     if outcome["answered"]:
         return "refused" if failure == "refused" else "unreachable"
     return "not-sent" if failure == "not-sent" else "timeout"
@@ -178,12 +184,11 @@ def requested(
 ) -> Probed:
     """Describe an HTTP request, given the steps of its ``handshake`` and of all ``later`` packets.
 
-    The exchange has steps only if a lost packet made the request fail.
+    The exchange has steps only if a lost packet made the request fail.  A request whose packets
+    were not recorded counts as connected.
     """
-    tls_reason, verify_message = outcome.get("tls_reason", ""), outcome.get("verify_message", "")
-    # A node of a release before 0.3.0 does not record the handshake.
     is_connected = not handshake or arrival(handshake, "reply") is not None
-    has_response = outcome["result"] == "ok" or outcome["status"] or tls_reason
+    has_response = outcome["result"] == "ok" or outcome["status"] or outcome["tls_reason"]
     lost_steps: Sequence[Step] = ()
     if not has_response:
         lost_steps = _undelivered(without_copies(later)) if is_connected else handshake
@@ -199,11 +204,11 @@ def requested(
         endpoint=endpoint,
         endpoint_port=endpoint_port,
         http_status=outcome["status"],
-        tls_reason=tls_reason,
-        verify_message=verify_message,
-        location=outcome.get("location", ""),
-        body=outcome.get("body", ""),
-        certificate_names=tuple(outcome.get("certificate_names", ())),
+        tls_reason=outcome["tls_reason"],
+        verify_message=outcome["verify_message"],
+        location=outcome["location"],
+        body=outcome["body"],
+        certificate_names=tuple(outcome["certificate_names"]),
     )
     return Probed(probe, exchange, answered=outcome["result"] != "timeout", handshake=handshake)
 

@@ -37,8 +37,8 @@ class _Leg(NamedTuple):
 
 def without_copies(steps: Sequence[Step]) -> list[Step]:
     """Return the steps of a probe without those of flooded copies."""
-    kept = [step for step in steps if not step.get("is_copy")]
-    has_flooding_bridge = any(step.get("floods") for step in kept)
+    kept = [step for step in steps if not step["is_copy"]]
+    has_flooding_bridge = any(step["floods"] for step in kept)
     if has_flooding_bridge or _has_several_tunnel_ends(kept):
         kept = _without(kept, _frame_of, _copies_in_tunnels)
     if any(step["reason"] == "not_for_us" for step in kept):
@@ -145,7 +145,7 @@ def _addresses_up_to(last: _Leg | None, legs: Sequence[_Leg]) -> set[str]:
 
 def _floods_to_addressee(step: Step) -> bool:
     """Return whether a bridge floods a frame whose addressee is behind one of its ports."""
-    return step["floods"] and step["device"] != step.get("in_device", step["device"])
+    return step["floods"] and step["device"] != step["in_device"]
 
 
 def _discards(node: str, steps: Sequence[Step]) -> bool:
@@ -153,8 +153,7 @@ def _discards(node: str, steps: Sequence[Step]) -> bool:
     for step in steps:
         if step["node"] != node or step["outer"] is not None:
             continue
-        # A node of a release before 0.4.0 does not report where the addressee is.
-        is_unknown = step["floods"] and "is_copy" in step and not _floods_to_addressee(step)
+        is_unknown = step["floods"] and not _floods_to_addressee(step)
         if is_unknown or (step["reason"] in _DISCARDED and step["netns"] == "root"):
             return True
     return False

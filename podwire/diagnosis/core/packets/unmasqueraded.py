@@ -93,7 +93,7 @@ def _boundary_server(end: Step, evidence: Evidence) -> str:
     if is_own_gateway or (owner is not None and owner.kind == "gateway"):
         return f"the {'name server' if port == 53 else 'gateway'} {address}"
     # With routers, a server on another node is reached through that node's own kernel.
-    for server in () if topology.is_routed else node.get("servers", ()):
+    for server in () if topology.is_routed else node["servers"]:
         if (server["address"], server["port"]) == (address, port):
             return f"the relay to {server['name']} ({address})"
     return ""

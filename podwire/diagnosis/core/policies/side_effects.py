@@ -113,7 +113,7 @@ def _recent_denials(evidence: Evidence) -> Iterator[tuple[Flow, float]]:
     """Yield the flows that policies have dropped and still deny, with their age; newest first."""
     ages: dict[tuple[Direction, str, str, str, int], float] = {}
     for node in evidence.nodes.values():
-        history = node.get("history")
+        history = node["history"]
         if history is None:
             continue
         for drop in history["drops"]:

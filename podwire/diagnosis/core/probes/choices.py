@@ -81,7 +81,7 @@ def choices_of(probe: Probed) -> Iterator[Choice]:
         yield Choice(exchange.address, exchange.endpoint)
     directions = ("request",) if exchange.purpose == "full-size" else ("request", "reply")
     for step in _path_of(probe):
-        route, next_hops = step["route"], step.get("next_hops")
+        route, next_hops = step["route"], step["next_hops"]
         if route and next_hops and step["direction"] in directions:
             # A tunnelled packet is routed by its outer header.
             header = step["outer"] or step["header"]

@@ -39,7 +39,7 @@ def avoided_paths(attempt: Attempt, evidence: Evidence) -> list[list[str]]:
             continue
         shortest = shortest_path(evidence.topology, source, target)
         # The route's own comment has the daemon's reason for avoiding the direct link.
-        is_explained = len(shortest) == 2 and target in node.get("detour_reasons", {})
+        is_explained = len(shortest) == 2 and target in node["detour_reasons"]
         if shortest and tuple(shortest) != taken and not is_explained:
             paths.append(shortest)
     return paths[:MAX_PATHS]
@@ -89,7 +89,7 @@ def avoidance_notes(paths: Sequence[Sequence[str]], evidence: Evidence) -> Itera
 
 def _relay_faults(path: Sequence[str], evidence: Evidence) -> Iterator[str]:
     for relay in path[1:-1]:
-        reports = (node.get("link_problems", {}).get(relay) for node in evidence.nodes.values())
+        reports = (node["link_problems"].get(relay) for node in evidence.nodes.values())
         if relay in evidence.silent:
             yield f"{relay} does not respond"
         elif _NO_FORWARDING in reports:
@@ -101,7 +101,7 @@ def _link_faults(path: Sequence[str], evidence: Evidence) -> Iterator[str]:
         if one not in evidence.nodes or other not in evidence.nodes:
             continue
         reports = {
-            evidence.nodes[node].get("link_problems", {}).get(peer)
+            evidence.nodes[node]["link_problems"].get(peer)
             for node, peer in ((one, other), (other, one))
         }
         # The ends can differ: one that has not found a black hole yet sees only its losses.

@@ -18,11 +18,12 @@ if TYPE_CHECKING:
 
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding
+    from podwire.emulator.host.control.node_state import ForeignCni
 
 
 def foreign_file_obstacle(node: str, error: str, evidence: Evidence) -> Obstacle | None:
     """Return the harm that a foreign file does on a node; ``error`` is that of a waiting pod."""
-    conf = evidence.nodes[node].get("foreign_cni")
+    conf = evidence.nodes[node]["foreign_cni"]
     if conf is None:
         return None
     nodes = frozenset([node])
@@ -32,11 +33,11 @@ def foreign_file_obstacle(node: str, error: str, evidence: Evidence) -> Obstacle
         return None  # The findings about the pod network apply.
     if error and conf["is_first"]:
         so = f"new pods cannot start there: {error.removesuffix('.')}"
-        return Obstacle(_finding(node, evidence, so), Breaks.NOTHING, nodes)
+        return Obstacle(_finding(node, conf, evidence, so), Breaks.NOTHING, nodes)
     for ip in conf["pod_ips"]:
         if peers := _nodes_without_route(ip, evidence) - nodes:
             so = f"a pod has the address {ip}, to which there is no route on {listed(peers)}"
-            finding = _finding(node, evidence, so)
+            finding = _finding(node, conf, evidence, so)
             return Obstacle(finding, Breaks.PODS, nodes, peers)
     return None
 
@@ -44,8 +45,9 @@ def foreign_file_obstacle(node: str, error: str, evidence: Evidence) -> Obstacle
 def note_foreign_files(evidence: Evidence, faulty: set[str]) -> Iterator[Finding]:
     """Yield a note for each node with a foreign file, except the ``faulty`` ones."""
     for node, state in evidence.nodes.items():
-        if "foreign_cni" in state and state["foreign_cni"]["is_first"] and node not in faulty:
-            yield replace(_finding(node, evidence), is_note=True)
+        conf = state["foreign_cni"]
+        if conf and conf["is_first"] and node not in faulty:
+            yield replace(_finding(node, conf, evidence), is_note=True)
 
 
 def _nodes_without_route(address: str, evidence: Evidence) -> frozenset[str]:
@@ -66,8 +68,7 @@ def _nodes_without_route(address: str, evidence: Evidence) -> frozenset[str]:
     return frozenset(found)
 
 
-def _finding(node: str, evidence: Evidence, so: str = "") -> Finding:
-    conf = evidence.nodes[node]["foreign_cni"]
+def _finding(node: str, conf: ForeignCni, evidence: Evidence, so: str = "") -> Finding:
     file = conf["file"]
     if conf["is_first"]:
         disable = on_node(node, [("mv", file, f"{file}.disabled")])

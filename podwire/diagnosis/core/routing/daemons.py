@@ -71,9 +71,9 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         not_installed = awaited[name]["daemons"] if name in awaited else ()
         kinds = {setting["kind"] for setting in node["misconfigurations"]}
         for report in node["daemon_faults"]:
-            is_explained = "failure" in report and FindingKind.NO_FREE_SUBNET in kinds
+            is_explained = bool(report["failure"]) and FindingKind.NO_FREE_SUBNET in kinds
             # It cannot bind its socket, and restarts by itself once the address is back.
-            is_explained |= bool(report.get("has_last_words")) and has_lost_address(evidence, name)
+            is_explained |= report["has_last_words"] and has_lost_address(evidence, name)
             if report["daemon"] not in not_installed and not is_explained:
                 names_by_fault.setdefault(_fault_of(evidence, name, report), []).append(name)
     for fault, names in names_by_fault.items():
@@ -82,8 +82,8 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
 
 def _fault_of(evidence: Evidence, name: str, report: DaemonFault) -> _Fault:
     fault = _Fault(report["daemon"], report["state"], report["delay_s"], is_router(evidence, name))
-    if failure := report.get("failure"):
-        if report.get("has_last_words"):
+    if failure := report["failure"]:
+        if report["has_last_words"]:
             remedy = f"Remove the cause of that error; {fault.daemon} then restarts by itself."
             return fault._replace(setting=f"it exits with '{failure}'", remedy=remedy)
         remedy = f"Repair or remove that file; {fault.daemon} then restarts by itself."
@@ -159,14 +159,14 @@ def _explained_pods(
     for name in names:
         if system_pod := _system_pod(evidence, name, fault.daemon):
             pods.add((system_pod["namespace"], system_pod["pod"]))
-            if system_pod.get("is_awaited"):
+            if system_pod["is_awaited"]:
                 pods |= pods_without_network(evidence)
     return frozenset(pods)
 
 
 def _system_pod(evidence: Evidence, name: str, daemon: str) -> SystemPodState | None:
     """Return the system pod that runs a daemon of a node, if there is one."""
-    for system_pod in evidence.nodes[name].get("system_pods", ()):
+    for system_pod in evidence.nodes[name]["system_pods"]:
         if daemon in system_pod["daemons"]:
             return system_pod
     return None
@@ -179,7 +179,7 @@ def _why_no_pod(evidence: Evidence, name: str, daemon: str) -> Reason | None:
     system_pod = _system_pod(evidence, name, daemon)
     if not system_pod:
         return None
-    if "failure" in system_pod:
+    if system_pod["failure"]:
         # JSON has turned it into a list.
         return Reason(*system_pod["failure"])
     node = evidence.get("Node", system_pod["node"])
@@ -194,7 +194,7 @@ def _why_no_pod(evidence: Evidence, name: str, daemon: str) -> Reason | None:
     machine = min(each.name for each in evidence.topology.of_kind("node"))
     if deletion := why_absent(system_pod["namespace"], system_pod["name"], machine, journal):
         return deletion
-    if "create" in system_pod:
+    if system_pod["create"]:
         return Reason(
             kind=FindingKind.DAEMON_NO_POD,
             cause=f"DaemonSet {system_pod['namespace']}/{system_pod['name']} does not exist",

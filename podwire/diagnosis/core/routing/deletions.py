@@ -70,7 +70,7 @@ def undo_of(changes: Sequence[Made], evidence: Evidence) -> Removal | None:
 
 def discarded_subnets(place: NetworkNamespace, route: Mismatch, evidence: Evidence) -> list[str]:
     """Return the peers' subnets that BIRD discards, as a user's route does their next hop."""
-    if route["kind"] != "foreign-route" or route.get("table") != "main" or route.get("device"):
+    if route["kind"] != "foreign-route" or route["table"] != "main" or route["device"]:
         return []
     main = [each for each in place.state["routes"] if each["table"] == "main"]
     discarded = {e["dst"] for e in main if e["protocol"] == "bird" and e["type"] != "unicast"}
@@ -93,8 +93,8 @@ def announced_from(
     if all(each.key != place.key for each in evidence.derived(_learners).get(prefix, ())):
         return None
     for other in (each for each in places(evidence) if each.is_machine):
-        for each in other.state.get("deviations", ()):
-            if (each["kind"], each["subject"], each.get("table")) == (
+        for each in other.state["deviations"]:
+            if (each["kind"], each["subject"], each["table"]) == (
                 "foreign-route",
                 prefix,
                 "main",
@@ -125,7 +125,7 @@ def _has_rightful_origin(prefix: str, evidence: Evidence) -> bool:
         if prefix in evidence.nodes[place.node]["subnets"]:
             return True
         routes = (each for each in place.state["routes"] if each["dst"] == prefix)
-        is_added = any(each["subject"] == prefix for each in place.state.get("deviations", ()))
+        is_added = any(each["subject"] == prefix for each in place.state["deviations"])
         if not is_added and any(each["protocol"] != "bird" for each in routes):
             return True
     return False
@@ -146,6 +146,6 @@ def _has_rightful_owner(deviation: Mismatch, evidence: Evidence) -> bool:
 
 def added_addresses(place: NetworkNamespace) -> list[str]:
     """Return the addresses that a user has added to a namespace, without their lengths."""
-    deviations = place.state.get("deviations", ())
+    deviations = place.state["deviations"]
     added = (each["found"] for each in deviations if each["kind"] == "foreign-address")
     return [each.partition("/")[0] for each in added]

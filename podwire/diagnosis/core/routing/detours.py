@@ -45,7 +45,7 @@ def address_routing(evidence: Evidence, source: str, address: str) -> AddressRou
     A node that shares its address with the control plane or etcd takes no part.
     """
     topology, node = evidence.topology, evidence.nodes.get(source)
-    routing = node.get("address_routing") if node else None
+    routing = node["address_routing"] if node else None
     target = topology.by_address.get(parse_address(address)) if routing else None
     if target is None or target.kind != "node":
         return None
@@ -56,7 +56,7 @@ def address_routing(evidence: Evidence, source: str, address: str) -> AddressRou
 def with_reason(text: str, evidence: Evidence, source: str, target: str) -> str:
     """Append to the description of a detour why its source has chosen it, if it says so."""
     node = evidence.nodes.get(source)
-    reason = None if node is None else node.get("detour_reasons", {}).get(target)
+    reason = None if node is None else node["detour_reasons"].get(target)
     return f"{text}: {reason}" if reason else text
 
 

@@ -92,7 +92,7 @@ _OF_UNKNOWN_AUTHOR: Final = ("foreign-address", "foreign-rule")
 def deviations_at(place: NetworkNamespace, evidence: Evidence) -> list[Mismatch]:
     """Return how a namespace differs from what is wanted there."""
     of_daemons = evidence.nodes[place.node]["mismatches"] if place.is_machine else []
-    others = place.state.get("deviations", [])
+    others = place.state["deviations"]
     if evidence.has_custom_network:
         # What no user's command has added may be the network's own, undeclared state.
         others = [
@@ -130,7 +130,7 @@ def sentence(at: object, deviation: Mismatch) -> str:
         template = if_missing or "{at} lacks {daemon}'s {subject}"
     fields = {**deviation, "at": at, "wanted": deviation["wanted"] or "empty"}
     text = template.format_map(fields)
-    if _topic(deviation) == "route" and deviation.get("table") and not deviation["found"]:
+    if _topic(deviation) == "route" and deviation["table"] and not deviation["found"]:
         text += f" in table {deviation['table']}"
     text += table_route_clause(deviation)
     if deviation["reason"]:
@@ -140,7 +140,7 @@ def sentence(at: object, deviation: Mismatch) -> str:
 
 def table_route_clause(deviation: Mismatch) -> str:
     """Return the words that name the route to which an overriding ip rule leads, or ""."""
-    route = deviation.get("table_route")
+    route = deviation["table_route"]
     return f" by the route '{route}' in its table" if route else ""
 
 
@@ -263,7 +263,7 @@ def _is_same_fault(place: NetworkNamespace, deviation: Mismatch, known: Mismatch
     if not place.is_machine:
         # The two ends of a veth disappear together.
         are_both_gone = deviation["aspect"] == known["aspect"] == "missing"
-        return are_both_gone and known["pod"] in place.state.get("assigned", ())
+        return are_both_gone and known["pod"] in place.state["assigned"]
     # A foreign route is also reported as the shadow of each wanted route that it overrides.
     is_shadow = known["kind"] == "shadow" and known["repair"] == deviation["repair"]
     return is_shadow or known == deviation

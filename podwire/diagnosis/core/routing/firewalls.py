@@ -71,7 +71,7 @@ def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
     groups: dict[str, list[Blocked]] = {}
     names: dict[str, list[str]] = {}
     for name, node in evidence.nodes.items():
-        needed = [_refined(entry) for entry in node["blocked"] if _is_needed(entry, tunnels)]
+        needed = [entry for entry in node["blocked"] if _is_needed(entry, tunnels)]
         for group in _related(needed):
             key = repr(group)
             groups.setdefault(key, group)
@@ -88,11 +88,6 @@ def _tunnels_in_use(evidence: Evidence) -> set[tuple[str, int]]:
             protocol = "udp" if tunnel["port"] else tunnel["kind"]
             transports.add((protocol, tunnel["port"]))
     return transports
-
-
-def _refined(entry: Blocked) -> Blocked:
-    """Distinguish a server's clients from those of node ports."""
-    return {**entry, "affects": "clients"} if entry.get("is_for_server") else entry
 
 
 def _is_needed(entry: Blocked, tunnels: Container[tuple[str, int]]) -> bool:
@@ -207,7 +202,7 @@ def _consequence(entry: Blocked, node: NodeState, peer_names: str) -> str:
     is_down = any(each["peer"] == API_SERVER and not each["up"] for each in node["sessions"])
     if entry["affects"] == "api" and not is_down:
         return "no new connection to it succeeds, and Services and pods may not be kept up to date"
-    protocol = entry.get("session")
+    protocol = entry["session"]
     for session in node["sessions"]:
         if session["protocol"] == protocol and not session["up"]:
             return f"{consequence}: {protocol} sessions are down"
@@ -231,7 +226,7 @@ def repairs_for_next_pod(name: str, entry: Blocked, evidence: Evidence) -> list[
         return []
 
     def denials(node: NodeState) -> list[Mismatch]:
-        deviations = node["namespaces"][0].get("deviations", ())
+        deviations = node["namespaces"][0]["deviations"]
         found = (each for each in deviations if each["kind"] == "default-deny")
         return [each for each in found if each["repair"] in entry["repair"]]
 

@@ -44,7 +44,7 @@ def lack_of(evidence: Evidence, pod: SystemPodState) -> Lack | None:
         return None
     running = running_of(evidence.network, [pod])
     was_operated = pod["namespace"] == OPERATOR_NAMESPACE
-    may_be_operated = was_operated or ("manifest" in pod and running.has_operator)
+    may_be_operated = was_operated or (bool(pod["manifest"]) and running.has_operator)
     if may_be_operated and (lack := _lack_of_operator(evidence, manifest)):
         return lack
     if was_operated:
@@ -113,7 +113,7 @@ def _deleted_manifest(
     """Return the deletion of a DaemonSet whose pods also lack their ServiceAccount."""
     deletions = search(evidence).deletions()
     # The journal restores all of a preinstalled network, except the objects of deleted kinds.
-    if "manifest" not in pod and not deletions.of_kinds("CustomResourceDefinition").undos:
+    if not pod["manifest"] and not deletions.of_kinds("CustomResourceDefinition").undos:
         return None
     undo = deletions.about(Subject("DaemonSet", pod["name"], pod["namespace"])).first()
     account = dig(undo.result, "spec", "template", "spec", "serviceAccountName") if undo else None

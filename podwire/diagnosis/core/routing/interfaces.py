@@ -130,7 +130,7 @@ def _successor(nic: _Nic) -> str:
 
 def _checks_its_address(evidence: Evidence, name: str) -> bool:
     """Return whether a node's daemon can follow a new address; ``settings`` reports if it must."""
-    return any(each.get("unless_routed_to") for each in evidence.nodes[name]["misconfigurations"])
+    return any(each["unless_routed_to"] for each in evidence.nodes[name]["misconfigurations"])
 
 
 def _renumbered(lost: Obstacle, nic: _Nic, successor: str) -> Obstacle:
@@ -171,7 +171,7 @@ def _failure(
         repair = on_node(nic.node, [reported(deviations[-1]["repair"])])
         remedy = f"Restore it: {repair}"
     else:
-        # Nodes of releases before 0.3.0 report no deviations.
+        # A brief state, which the map of a large cluster reads, has no deviations.
         repair = on_node(nic.node, [default_repair])
         remedy = f"Restore it, and then the routes that it had: {repair}"
     for deviation in deviations:
@@ -189,8 +189,8 @@ def _deviations_behind(evidence: Evidence, nic: _Nic, kind: FindingKind) -> list
     has_lost_ipv6 = kind is FindingKind.NIC_ADDRESS and evidence.version == 6
     root_namespace = evidence.nodes[nic.node]["namespaces"][0]
     deviations = []
-    for deviation in root_namespace.get("deviations", ()):
-        if deviation.get("device") not in ("", nic.configured.name):
+    for deviation in root_namespace["deviations"]:
+        if deviation["device"] not in ("", nic.configured.name):
             continue
         # A sysctl or an MTU has a reason if it has disabled IPv6.
         if key_of(deviation) == key or (has_lost_ipv6 and deviation["reason"]):

@@ -90,12 +90,12 @@ def _reports(evidence: Evidence) -> Iterator[_Report]:
         if name not in evidence.starting and not any(each["qdisc_loses"] for each in devices):
             examined.add(name)
         machine = NetworkNamespace(name, node["namespaces"][0], version=evidence.version)
-        deviations = machine.state.get("deviations", ())
+        deviations = machine.state["deviations"]
         if any(key_of(each) == "mtu" and matters(machine, each, evidence) for each in deviations):
             with_lowered_mtu.add(name)
 
     for name, node in evidence.nodes.items():
-        for peer, problem in node.get("link_problems", {}).items():
+        for peer, problem in node["link_problems"].items():
             has_finding = problem == _NO_LARGE_PACKETS and with_lowered_mtu & {name, peer}
             if name in examined and peer in examined and not has_finding:
                 yield _Report(name, peer, problem)

@@ -85,7 +85,7 @@ def _active_member_lists(evidence: Evidence) -> dict[str, MemberList]:
     """Return the member list of each node that has started and takes part in the cluster."""
     member_lists = {}
     for name, node in evidence.nodes.items():
-        member_list = node.get("member_list")
+        member_list = node["member_list"]
         if member_list and member_list["is_active"] and name not in evidence.starting:
             member_lists[name] = member_list
     return member_lists

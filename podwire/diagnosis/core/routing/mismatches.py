@@ -132,7 +132,7 @@ def _grouped(
     groups: dict[tuple[str, str], list[Mismatch]] = {}
     for mismatch in unexplained:
         key, kind = key_of(mismatch), mismatch["kind"]
-        if kind == "neighbour" and mismatch.get("device") in with_new_mac:
+        if kind == "neighbour" and mismatch["device"] in with_new_mac:
             # A new MAC address flushes a device's neighbors.
             group = "mac", mismatch["device"]
         elif kind == "shadow":
@@ -168,7 +168,7 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
         commands = on_node(name, [reported(address["repair"])])
 
     remedy = remedy_with(commands, name, pod, evidence)
-    if pod and first.get("affects") in (EGRESS, HOST_PORTS):
+    if pod and first["affects"] in (EGRESS, HOST_PORTS):
         consequence = _lost_traffic(group, pod, evidence)
         if not all(each["found"] for each in group):
             remedy = _renewal(commands, pod)
@@ -194,7 +194,7 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
 
 def _lost_traffic(group: Sequence[Mismatch], pod: Object, evidence: Evidence) -> str:
     """Return the consequence of the differences in the rules that CNI plugins wrote for a pod."""
-    affected, name = {each.get("affects") for each in group}, label(pod)
+    affected, name = {each["affects"] for each in group}, label(pod)
     clauses = []
     if EGRESS in affected:
         clauses.append(f"the packets of pod {name} can leave the node with the pod's address")
@@ -220,8 +220,8 @@ def _address_behind(mismatch: Mismatch, root: NamespaceState) -> Mismatch | None
     if mismatch["kind"] != "shadow":
         return None
     prefix, *others = mismatch["found"].split(" ")
-    for each in root.get("deviations", ()):
-        is_its_route = each["subject"] == prefix and others[-2:] == ["dev", each.get("device")]
+    for each in root["deviations"]:
+        is_its_route = each["subject"] == prefix and others[-2:] == ["dev", each["device"]]
         if each["kind"] == "foreign-address" and is_its_route and "via" not in others:
             return each
     return None
@@ -239,7 +239,7 @@ def _pod_of(mismatch: Mismatch, evidence: Evidence) -> Object | None:
 def _impact(mismatch: Mismatch, pod_name: str, peers: frozenset[str]) -> tuple[Breaks, str]:
     """Return what a mismatch disrupts between nodes, and its consequence as a clause."""
     key = key_of(mismatch)
-    if mismatch.get("affects") == NODE_ADDRESSES:
+    if mismatch["affects"] == NODE_ADDRESSES:
         targets = listed(peers) if peers else "other nodes"
         return Breaks.NOTHING, f"packets addressed to {targets} can miss their detours"
     if mismatch["daemon"] == "kube-proxy" and key == "rules":

@@ -24,8 +24,8 @@ def awaited_pods(evidence: Evidence) -> dict[str, SystemPodState]:
     return {
         name: pod
         for name, node in evidence.nodes.items()
-        for pod in node.get("system_pods", ())
-        if pod.get("is_awaited") and not _is_created(evidence, pod)
+        for pod in node["system_pods"]
+        if pod["is_awaited"] and not _is_created(evidence, pod)
     }
 
 
@@ -65,8 +65,8 @@ def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
 
 def pods_without_network(evidence: Evidence) -> frozenset[tuple[str, str]]:
     """Return the pending pods that need the pod network, if no node has started it."""
-    own = [x for node in evidence.nodes.values() for x in node.get("system_pods", ())]
-    is_awaited = [each["is_awaited"] for each in own if "is_awaited" in each]
+    own = [x for node in evidence.nodes.values() for x in node["system_pods"]]
+    is_awaited = [each["is_awaited"] for each in own if each["manifest"]]
     if not (is_awaited and all(is_awaited)):
         return frozenset()
     return frozenset(

@@ -33,7 +33,7 @@ def operator_notes(evidence: Evidence) -> Iterator[Reason]:
         return
     from podwire.agents.calico.operator.core.ignored import ignored_settings
 
-    states = [each for node in evidence.nodes.values() for each in node.get("system_pods", ())]
+    states = [each for node in evidence.nodes.values() for each in node["system_pods"]]
     running = Running(evidence.network, [(each["namespace"], each["name"]) for each in states])
     if not running.has_operator:
         for reason in (x for each in installations for x in running.without_operator(each)):
@@ -47,7 +47,7 @@ def operator_notes(evidence: Evidence) -> Iterator[Reason]:
             remedy = "Remove it, or do not rely on it in this cluster"
             yield Reason(NOT_APPLIED, cause, remedy, subject=subject)
     has_calico_node = any(name_of(each) == "calico-node" for each in evidence.all("DaemonSet"))
-    if not has_calico_node and any(each.get("is_awaited") for each in states):
+    if not has_calico_node and any(each["is_awaited"] for each in states):
         return  # The rejection is the cause of the finding that the network is not installed.
     for message in rejections(evidence):
         cause = f"Calico's operator does not apply the Installation: {message}"

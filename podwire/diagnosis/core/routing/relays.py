@@ -27,8 +27,8 @@ def promote_failed_relays(evidence: Evidence, roots: Sequence[Obstacle]) -> None
     """Rank the failed daemon of an indispensable relay like a failed machine, above the cuts."""
     daemon_by_relay = {}
     for name, node in evidence.nodes.items():
-        member_list = node.get("member_list")
-        if member_list and member_list.get("relays"):
+        member_list = node["member_list"]
+        if member_list and member_list["relays"]:
             daemon_by_relay[name] = member_list["daemon"]
 
     for root in roots:

@@ -88,7 +88,7 @@ def witnesses(flows: Sequence[Flow], evidence: Evidence) -> list[Flow]:
 
 def _pings_from(place: NetworkNamespace, evidence: Evidence) -> Iterable[Flow]:
     """Yield a ping to each pod, since the plan has few flows to a pod without a port."""
-    for source in place.state.get("assigned", [])[:1]:
+    for source in place.state["assigned"][:1]:
         for address in evidence.pods_by_address:
             if address != source:
                 yield Flow(place.node, source, address, 0, "icmp")
@@ -112,17 +112,17 @@ def _demands(
     place: NetworkNamespace, difference: Mismatch, flows: Sequence[Flow], evidence: Evidence
 ) -> _Demands | None:
     """Return the demands with their choice of the ``flows``; None if no flow can be a proof."""
-    if difference.get("affects") == EGRESS:
+    if difference["affects"] == EGRESS:
         return []  # the cluster has no Internet access
     # A former pod's rule can lead to another server, which no walk would notice.
-    if difference.get("affects") == HOST_PORTS and not difference["found"]:
+    if difference["affects"] == HOST_PORTS and not difference["found"]:
         return _of_host_ports(difference["pod"], flows, evidence)
-    if difference["reason"] or difference.get("affects"):
+    if difference["reason"] or difference["affects"]:
         return None
     key = key_of(difference)
     if key == "mtu":
         return _of_mtu(place, difference, flows, evidence)
-    if key == "shadow" and "diverted" in difference:
+    if key == "shadow" and difference["diverted"]:
         return _of_route(place, difference["diverted"], flows, evidence)
     if key == "route" and (is_lost(difference) or difference["peer"]):
         return _of_route(place, difference["subject"], flows, evidence)
@@ -208,7 +208,7 @@ def _of_filter(
     place: NetworkNamespace, flows: Sequence[Flow], evidence: Evidence
 ) -> _Demands | None:
     """Demand that packets pass without the daemons' exceptions, if a firewall may need them."""
-    for each in place.state.get("deviations", ()):
+    for each in place.state["deviations"]:
         if each["kind"] == "default-deny" and each["subject"] == "filter FORWARD":
             return None
     if _has_pods(place.node, evidence):
@@ -314,14 +314,13 @@ def _has_dropped_frames(machine: NetworkNamespace, device: Device, evidence: Evi
 
     Such a peer learned the MSS before the MTU was lowered, so the walk of a new connection passes.
     """
-    history = (evidence.origin or evidence).nodes[machine.node].get("history")
+    history = (evidence.origin or evidence).nodes[machine.node]["history"]
     if history is None:
-        return True  # a node of an earlier release does not tell
+        return True  # only the history could rule it out
     nodes = evidence.derived(_node_names)
     for drop in history["drops"]:
         is_recent = history["now"] - drop["last"] < _longest_pause_s(drop)
-        # A node of an earlier release does not tell where a packet was too large.
-        is_here = drop.get("arrived_at", device["name"]) == device["name"]
+        is_here = drop["arrived_at"] == device["name"]
         if is_recent and is_here and drop["reason"] == "too_big":
             ends = drop["source"], drop["destination"]
             sender, receiver = reversed(ends) if drop["is_reply"] else ends

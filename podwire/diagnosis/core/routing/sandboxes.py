@@ -52,13 +52,13 @@ _EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assi
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each node on which the network plugin fails to connect pods."""
     for node, state in evidence.nodes.items():
-        if "cni_error" in state:
+        if state["cni_error"]:
             problem = f"{node} cannot read its CNI configuration ({state['cni_error']})"
             remedy = (
                 f"Correct that file, or remove it if you added it, in: {suggest('shell', node)}"
             )
             yield _not_ready(node, problem, remedy, evidence)
-        elif "missing_cni_file" in state:
+        elif state["missing_cni_file"]:
             problem = f"{node} has no CNI configuration ({state['missing_cni_file']} is missing)"
             remedy = f"Restore that file, or reboot {node}, which installs it again."
             yield _not_ready(node, problem, remedy, evidence)
@@ -74,7 +74,7 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
             is_exhausted = bool(_EXHAUSTED.search(error))
             waiting.setdefault((node, is_exhausted), []).append(pod)
 
-    explained = {node for node, state in evidence.nodes.items() if "cni_error" in state}
+    explained = {node for node, state in evidence.nodes.items() if state["cni_error"]}
     for obstacle in _foreign_files(evidence):
         explained |= obstacle.nodes
         yield obstacle
@@ -103,7 +103,7 @@ def check_cni_files(evidence: Evidence) -> Iterator[Finding]:
 def _foreign_files(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each foreign CNI configuration that fails to connect pods."""
     for node, state in evidence.nodes.items():
-        if "foreign_cni" not in state:
+        if state["foreign_cni"] is None:
             continue
         errors = {
             _key(pod): error.rpartition("(add): ")[2]
@@ -205,7 +205,7 @@ def _started_since_failures(node: str, pods: Sequence[Object], evidence: Evidenc
         return None
     events = (each for pod in pods for each in events_of(pod, evidence, _SANDBOX_FAILED))
     failed_at = max(each.get("lastTimestamp") or "" for each in events)
-    for system in state.get("system_pods", ()):
+    for system in state["system_pods"]:
         pod = evidence.get("Pod", system["pod"], system["namespace"])
         if pod and KUBE_PROXY not in system["daemons"] and is_true(pod, "Ready"):
             ready_at = dig(condition_of(pod, "Ready"), "lastTransitionTime") or ""

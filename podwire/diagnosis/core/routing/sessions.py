@@ -78,7 +78,7 @@ def lost_reflectors(evidence: Evidence, name: str, other: str) -> list[str]:
     state = evidence.nodes[name]
     own = [session for session in state["sessions"] if session["protocol"] == "BGP"]
     # A lean state only counts the sessions that are up, so their peers are unknown.
-    up_count, _ = state.get("session_counts", {}).get("BGP", (0, 0))
+    up_count, _ = state["session_counts"].get("BGP", (0, 0))
     if up_count > sum(session["up"] for session in own):
         return []
     nodes = {node.name for node in evidence.topology.of_kind("node")}

@@ -56,7 +56,7 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                 breaks = Breaks.ROUTES
             peers, finding = setting["peers"], finding_for(setting, name, evidence.network)
             deviations: list[Mismatch] = []
-            if address := setting.get("unless_routed_to"):
+            if address := setting["unless_routed_to"]:
                 peers = nodes_without_route(evidence, name, address, peers)
                 if not peers:
                     continue
@@ -84,7 +84,7 @@ def _announced(evidence: Evidence, version: int) -> dict[str, str]:
         for name, node in evidence.nodes.items()
         for setting in node["misconfigurations"]
         if setting["kind"] == FindingKind.WRONG_INTERFACE
-        and (address := setting.get("unless_routed_to"))
+        and (address := setting["unless_routed_to"])
         and version_of(address) == version
     }
 
@@ -97,7 +97,7 @@ def _missing_calico_node(
         "Node", evidence.node_names.get(name) or name
     ):
         return  # It was deleted with the Kubernetes Node, whose finding has the remedy for both.
-    system_pods = evidence.nodes[name].get("system_pods", ())
+    system_pods = evidence.nodes[name]["system_pods"]
     pods = frozenset(
         (each["namespace"], each["pod"]) for each in system_pods if BIRD in each["daemons"]
     )
@@ -123,8 +123,7 @@ def finding_for(setting: Misconfigured, reporter: str, network: str) -> Finding:
 
 def remedy_for(setting: Misconfigured) -> str:
     """Return the remedy of a reported setting, with its commands."""
-    # Nodes of releases before 0.3.0 report no commands.
-    commands = setting.get("command"), *setting.get("further_commands", ()), setting.get("restart")
+    commands = setting["command"], *setting["further_commands"], setting["restart"]
     return with_commands(setting["remedy"], [command for command in commands if command])
 
 
@@ -135,7 +134,7 @@ def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
     # An ordered set, because all nodes report the command that edits the shared configuration.
     repairs: dict[tuple[str, ...], None] = {}
     for name, node in evidence.nodes.items():
-        for shared in node.get("shared_settings", ()):
+        for shared in node["shared_settings"]:
             for command in shared["repair"]:
                 repairs[tuple(command)] = None
             for setting, value in shared["values"].items():
@@ -183,7 +182,7 @@ def _overruled(system_pods: Sequence[SystemPodState]) -> list[Reason]:
     for state in system_pods:
         subject = "DaemonSet", state["name"], state["namespace"]
         # JSON has turned them into lists.
-        for reason in (Reason(*each) for each in state.get("overruled", ())):
+        for reason in (Reason(*each) for each in state["overruled"]):
             cause = f"{reason.cause} {with_commands(reason.remedy, reason.commands)}"
             found[cause] = reason._replace(cause=cause, subject=subject)
     return [*found.values()]
@@ -191,7 +190,7 @@ def _overruled(system_pods: Sequence[SystemPodState]) -> list[Reason]:
 
 def _up_to_date(pod: SystemPodState, evidence: Evidence) -> SystemPodState:
     """Compare what a pod has read with today's ConfigMap, which its kubelet may not know yet."""
-    namespace, name = pod["namespace"], pod.get("config_map", "")
+    namespace, name = pod["namespace"], pod["config_map"]
     # The evidence lists only the ConfigMaps of kube-system.
     current = evidence.get("ConfigMap", name, namespace) or evidence.changed_objects.get(
         ObjectKey("", "ConfigMap", namespace, name)
@@ -199,7 +198,7 @@ def _up_to_date(pod: SystemPodState, evidence: Evidence) -> SystemPodState:
     # Of a very large object, the journal has only the name.
     if current is None or not current.get("data"):
         return pod
-    fields = unapplied(namespace, name, pod.get("read", {}), current["data"])
+    fields = unapplied(namespace, name, pod["read"], current["data"])
     return {**pod, "unapplied": [*fields]}
 
 
@@ -207,13 +206,11 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     """Yield a note for each manifest of a network, or setting of a daemon, without effect."""
     system_pods: list[SystemPodState] = []
     for node in evidence.nodes.values():
-        system_pods += (_up_to_date(each, evidence) for each in node.get("system_pods", ()))
+        system_pods += (_up_to_date(each, evidence) for each in node["system_pods"])
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
     reasons += _overruled(system_pods)
     reasons += operator_notes(evidence)
-    of_dns = (
-        each for review in evidence.dns_reviews.values() for each in review.get("ignored", ())
-    )
+    of_dns = (each for review in evidence.dns_reviews.values() for each in review["ignored"])
     for setting in dict.fromkeys(of_dns):
         reasons.append(ignored_setting("CoreDNS", setting, ("Deployment", "coredns", NAMESPACE)))
     for reason in reasons:

@@ -41,7 +41,7 @@ class ExhaustedRange(NamedTuple):
     prefix: Prefix
     # The subnets of each node, in the order of its claims, each with its pods.
     claims: Mapping[str, Mapping[Prefix, Sequence[Object]]]
-    # The claims that each node knows it has lost; releases before 0.5.0 report none.
+    # The claims that each node knows it has lost.
     lost: Mapping[str, Sequence[str]]
     # The pods of each node that would take an address as soon as one is free.
     waiting: Mapping[str, Sequence[Object]]
@@ -90,9 +90,9 @@ def _exhausted_range(evidence: Evidence) -> ExhaustedRange | None:
     claims: dict[str, dict[Prefix, list[Object]]] = {}
     lost: dict[str, list[str]] = {}
     for name, node in evidence.nodes.items():
-        if "member_list" in node:
+        if node["member_list"]:
             claims[name] = {Prefix.parse(subnet): [] for subnet in node["subnets"]}
-            lost[name] = node["member_list"].get("lost_subnets", [])
+            lost[name] = node["member_list"]["lost_subnets"]
     if not claims:
         return None
     pod_range = Prefix.parse(evidence.pod_cidr)

@@ -187,9 +187,9 @@ def _is_obstructed(probe: FailedProbe, evidence: Evidence) -> bool:
 def _loses_packets(probe: FailedProbe, evidence: Evidence) -> bool:
     """Return whether a node has recently dropped packets between the kubelet and a probed port."""
     server = _address(probe), probe.port
-    for node in evidence.nodes.values():
-        for drop in items(node, "history", "drops"):
-            is_recent = node["history"]["now"] - drop["last"] <= _RECENT_LOSS_S
+    for history in filter(None, (node["history"] for node in evidence.nodes.values())):
+        for drop in history["drops"]:
+            is_recent = history["now"] - drop["last"] <= _RECENT_LOSS_S
             is_from_pod = drop["source"] in evidence.pods_by_address
             is_of_probe = (drop["destination"], drop["port"]) == server and not is_from_pod
             if is_recent and is_of_probe and drop["reason"] != "no_socket":
@@ -236,10 +236,10 @@ def _listeners(probe: FailedProbe, port: int, evidence: Evidence) -> list[Listen
     if owner is None:
         return None
     activity = activity_of(pod, container.name, evidence)
-    if probe.restarts_container and activity and "last_listeners" in activity:
+    if probe.restarts_container and activity and activity["last_listeners"] is not None:
         listeners = activity["last_listeners"]
     elif container.is_running:
-        listeners = [*owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())]
+        listeners = owner.namespace["listeners"]
     else:
         return None
 

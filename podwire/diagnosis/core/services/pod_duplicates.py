@@ -47,7 +47,7 @@ class _Holder(NamedTuple):
     @property
     def is_assigned(self) -> bool:
         """Whether the network plugin gave it the address, and not a later command."""
-        return self.address in self.place.state.get("assigned", ())
+        return self.address in self.place.state["assigned"]
 
 
 def check_pod_duplicates(evidence: Evidence) -> Iterator[Finding]:
@@ -80,10 +80,10 @@ def _holders(evidence: Evidence) -> Iterator[_Holder]:
     """Yield each address of each sandbox that a kubelet runs."""
     for machine, node in evidence.nodes.items():
         for state in node["namespaces"]:
-            name = node.get("pod_names", {}).get(state["name"])
+            name = node["pod_names"].get(state["name"])
             if name is None:
                 continue
-            assigned = set(state.get("assigned", ()))
+            assigned = set(state["assigned"])
             namesakes = evidence.find(_by_machine_and_name, (machine, name))
             pod = next((each for each in namesakes if assigned & set(pod_ips(each))), None)
             place = NetworkNamespace(machine, state, pod, evidence.version)

@@ -47,10 +47,10 @@ def is_working(pod: Object, evidence: Evidence) -> bool:
     if is_true(pod, "Initialized") and may_listen(pod, container, evidence):
         # The output of a server may only be the log of its failing probes.
         return False
-    if container.get("output_age_s", container["last_line_age_s"]) > MAX_START_S:
+    if container["output_age_s"] > MAX_START_S:
         return False
     # A row of dots continues whatever the last words announced.
-    unfinished = container.get("unfinished_line", "")
+    unfinished = container["unfinished_line"]
     last_words = unfinished if any(map(str.isalpha, unfinished)) else container["last_line"]
     if _RETRYING.search(last_words):
         return False

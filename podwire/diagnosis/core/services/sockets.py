@@ -1,7 +1,6 @@
 """Reads the ports on which pods and machines listen from the state that their nodes report.
 
-A pod without any listener may still be starting, or run a real container on a node of a release
-before 0.5.0, which does not report its sockets.  Its declared ports are then the best guess.
+A pod without any listener may still be starting.  Its declared ports are then the best guess.
 """
 
 from __future__ import annotations
@@ -57,7 +56,7 @@ def _accepts(listener: Listener, ip: str) -> bool:
     """Return whether a socket accepts packets to an address of its network namespace."""
     if listener["address"] == "::":
         # Without IPV6_V6ONLY, the IPv6 wildcard also accepts IPv4.
-        return version_of(ip) == 6 or not listener.get("v6only")
+        return version_of(ip) == 6 or not listener["v6only"]
     return listener["address"] in (ip, ANY_ADDRESS[version_of(ip)])
 
 

@@ -247,10 +247,9 @@ def _finding_for(reason: Reason | None) -> Finding | None:
 
 
 def _balancer_settings(evidence: Evidence) -> BalancerSettings | None:
-    """Return the cluster file's settings for load balancers, from the first node that has them."""
+    """Return the cluster file's settings for load balancers, from the first node that responds."""
     for node in evidence.topology.of_kind("node"):
-        state = evidence.nodes.get(node.name)
-        if state and "balancer" in state:
+        if state := evidence.nodes.get(node.name):
             return state["balancer"]
     return None
 

@@ -118,7 +118,7 @@ def _pod_in(state: NamespaceState, evidence: Evidence) -> Object | None:
     if state["name"] == ROOT:
         return None
     # The assigned addresses identify a pod also after its device has lost them.
-    addresses = [address.partition("/")[0] for address in state.get("assigned") or ()]
+    addresses = [address.partition("/")[0] for address in state["assigned"]]
     if not addresses:
         for device in state["devices"]:
             addresses += _addresses_on(device)

@@ -21,7 +21,7 @@ def distinct_resolvers(evidence: Evidence) -> list[PodResolver]:
     """Return one resolver of each configuration that pods have, on whichever node."""
     by_configuration = {}
     for node in evidence.nodes.values():
-        for resolver in node.get("resolvers", ()):
+        for resolver in node["resolvers"]:
             configuration = repr({**resolver, "pods": ()})
             by_configuration[configuration] = resolver
     return list(by_configuration.values())

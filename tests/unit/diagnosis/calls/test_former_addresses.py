@@ -19,7 +19,7 @@ from podwire.diagnosis.core.calls.stale_addresses import (
 )
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
 from tests.support.diagnosis.edits import Delete, annotated, edited, owned, with_field
-from tests.support.diagnosis.evidence import Fields, service
+from tests.support.diagnosis.evidence import Fields, node_history, service
 from tests.support.diagnosis.servers import WEB_IP, admin_pod, alias, site
 from tests.support.diagnosis.services import (
     CLUSTER_IP,
@@ -171,7 +171,7 @@ def test_a_workload_is_restarted_and_an_unknown_program_gets_no_command() -> Non
 def notes(*calls: Fields, ports: tuple[int, ...] = (80,)) -> list[Finding]:
     """Return the notes about the unanswered connections of the pod client."""
     default = {"age_s": 5.0, "source": POD_CLIENT.ip, "dialed": CLUSTER_IP}
-    history = {"now": 0.0, "drops": [], "unanswered": [default | each for each in calls]}
+    history = node_history(0.0, unanswered=[default | each for each in calls])
     state = {"history": history}
     return stale_notes(after_deletion(MOVED, node_state=state, listening={"client": ports}))
 

@@ -87,8 +87,13 @@ def test_only_present_effects_in_the_namespace_and_the_ip_version_count() -> Non
             ("", "mtu 9"),
         ),
         (mismatch("device", "x", aspect="missing"), "device", ("type vxlan", ""), ("mtu 9", "")),
-        (mismatch("foreign-route", "x"), "route", ("", "via a"), ("", "via a table 7")),
-        (mismatch("foreign-route", "x"), "route", ("", "via a"), ("via b", "")),
+        (
+            mismatch("foreign-route", "x", table="main"),
+            "route",
+            ("", "via a"),
+            ("", "via a table 7"),
+        ),
+        (mismatch("foreign-route", "x", table="main"), "route", ("", "via a"), ("via b", "")),
         (mismatch("foreign-route", "x", table="7"), "route", ("", "a table 7 metric 1"), ("", "a")),
     ],
 )

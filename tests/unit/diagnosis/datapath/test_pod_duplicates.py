@@ -8,7 +8,15 @@ from podwire.diagnosis.core.causes import diagnose
 from podwire.diagnosis.core.services.pod_duplicates import check_pod_duplicates
 from podwire.diagnosis.core.services.target_ports import why_endpoint_closed
 from podwire.diagnosis.core.views.objects import endpoints_of
-from tests.support.diagnosis.evidence import cluster, device, node, pod, pod_namespace, service
+from tests.support.diagnosis.evidence import (
+    cluster,
+    device,
+    misconfigured,
+    node,
+    pod,
+    pod_namespace,
+    service,
+)
 from tests.support.diagnosis.services import slice_of
 
 IP = "10.244.0.5"
@@ -69,14 +77,7 @@ def test_an_added_address_counts_only_if_it_is_a_pods_and_on_the_pod_network(
 
 
 def test_a_duplicate_is_an_effect_of_a_subnet_that_two_nodes_use() -> None:
-    stale = {
-        "kind": "stale-subnet",
-        "cause": "node-1 has lost its lease.",
-        "remedy": "Restart it",
-        "peers": [],
-        "is_local": True,
-        "needs_failed_session": False,
-    }
+    stale = misconfigured("stale-subnet", "node-1 has lost its lease.", "Restart it", is_local=True)
     nodes = running(WEB), running(DB, misconfigurations=[stale])
     [finding] = diagnose(cluster(*nodes, objects=[WEB, DB]))
     assert finding.kind == "stale-subnet"

@@ -466,7 +466,10 @@ SPEAKER = obstacle("node-1", kind=FindingKind.DAEMON_CRASHED, depth=Depth.DAEMON
 )
 def test_a_fault_is_blamed_if_it_silences_the_speakers_of_a_service(objects, faults, cause):
     finding = explain(NO_ROUTE, BALANCER, objects=objects, obstacles=faults)
-    assert finding.problem == (cause or "r1 has no route to Service web's address 192.0.2.1")
+    if cause:
+        assert finding.problem == cause
+    else:
+        assert finding.kind == FindingKind.NOT_ANNOUNCED
 
 
 @pytest.mark.parametrize(

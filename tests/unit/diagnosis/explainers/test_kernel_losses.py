@@ -190,7 +190,7 @@ def test_an_obstacle_between_the_nodes_explains_only_a_packet_in_transit():
 
 def wrong_entry(state, *, used="aa", ip=NODE_1_IP, device="eth0", entry=None, **fields):
     """Return what both explainers find for a packet that node-0 sent to the MAC ``used``."""
-    entries = [{"ip": ip, "device": device, "state": state} | (entry or {})]
+    entries = [{"ip": ip, "mac": "", "device": device, "state": state} | (entry or {})]
     evidence = scene((NODE_0, {"neighbours": entries}), **fields)
     failed = attempt(ending(unresolved(next_hop=ip, mac=used, device=device)))
     return explain_loss(failed, evidence), explain_stopped(failed, evidence)

@@ -9,6 +9,7 @@ import pytest
 from podwire import Depth
 from podwire.diagnosis.core.model.obstacle import Breaks
 from podwire.diagnosis.core.obstacles.survey import obstacles
+from tests.support.diagnosis import evidence as build
 from tests.support.diagnosis.evidence import (
     api_object,
     cluster,
@@ -27,8 +28,7 @@ def failing(name: str, daemon: str, state: str = "stopped", delay_s: float = 0, 
 
 
 def system_pod(name: str = "flannel", daemon: str = "flanneld", **fields: Any) -> dict[str, Any]:
-    identity = {"namespace": "kube-system", "name": name, "node": "node-0", "pod": f"{name}-x"}
-    return {**identity, "daemons": [daemon], "restart": [], "unapplied": [], **fields}
+    return build.system_pod("kube-system", name, daemon, **{"pod": f"{name}-x"} | fields)
 
 
 def test_a_stopped_daemon_is_started_with_systemctl() -> None:

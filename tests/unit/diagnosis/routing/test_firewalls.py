@@ -17,7 +17,7 @@ DROP = "-A INPUT -j DROP"
 
 
 def blocked(purpose: str = "BGP", affects: str = "routes", **fields: Any) -> dict[str, Any]:
-    traffic = {"protocol": "tcp", "port": 179, "direction": "in", "peers": []}
+    traffic = {"protocol": "tcp", "port": 179, "direction": "in", "peers": [], "session": ""}
     return (
         {"purpose": purpose, "affects": affects, "rule": DROP, "repair": "open"} | traffic | fields
     )

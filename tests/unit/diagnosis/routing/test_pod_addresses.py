@@ -11,7 +11,7 @@ from podwire.diagnosis.core.model.obstacle import Breaks
 from podwire.diagnosis.core.obstacles.survey import obstacles, why_ambiguous
 from podwire.diagnosis.core.routing.sandboxes import unconnected_pods
 from podwire.diagnosis.core.routing.subnets import exhausted_range, shared_subnets
-from tests.support.diagnosis.evidence import api_object, cluster, node, pod
+from tests.support.diagnosis.evidence import api_object, cluster, misconfigured, node, pod
 from tests.support.diagnosis.journal import journal
 from tests.support.diagnosis.obstacles import facts, member_list, obstacle
 
@@ -127,7 +127,7 @@ def test_an_old_error_counts_only_for_a_pod_that_still_needs_a_sandbox() -> None
 
 
 def test_the_setting_that_a_node_reports_replaces_the_plugins_error() -> None:
-    setting = {"kind": "no-pod-network", "cause": "No pool exists.", "remedy": "Create one"}
+    setting = misconfigured("no-pod-network", "No pool exists.", "Create one")
     state = node("node-0", misconfigurations=[setting, setting | {"kind": "mtu", "cause": "x"}])
     (found,) = unconnected_pods(cluster(state, objects=waiting("a", "error")))
     assert found.finding.cause == "No pool exists, so a stays in ContainerCreating."

@@ -9,7 +9,7 @@ import pytest
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.routing.relevance import matters, witnesses
 from podwire.diagnosis.core.views.places import place_at
-from tests.support.diagnosis.evidence import Fields, mismatch, route, session
+from tests.support.diagnosis.evidence import Fields, mismatch, node_history, route, session
 from tests.support.diagnosis.packets import (
     CLIENT_IP,
     NODE_0,
@@ -106,8 +106,8 @@ def test_a_smaller_nic_matters_while_it_drops_the_segments_of_a_server(
 ) -> None:
     everywhere = [(place, "eth0", {"mtu": 1400}) for place in (NODE_0, NODE_1, NODE_2)]
     packet = {"source": source, "destination": NODE_0_IP, "protocol": "tcp", "is_reply": False}
-    dropped = packet | {"reason": "too_big", "first": 100, "last": 103}
-    history = ("node-0", {"history": {"now": 103 + age_s, "drops": [dropped]}})
+    dropped = packet | {"reason": "too_big", "arrived_at": "eth0", "first": 100, "last": 103}
+    history = ("node-0", {"history": node_history(103 + age_s, drops=[dropped])})
     assert is_finding(mtu("eth0", 1400), (OF_POD,), *everywhere, history) is is_stalled
 
 

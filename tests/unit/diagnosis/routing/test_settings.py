@@ -8,13 +8,20 @@ from podwire import Depth, Subject
 from podwire.diagnosis.core.model.obstacle import Breaks
 from podwire.diagnosis.core.obstacles.survey import obstacles, why_disconnected
 from podwire.diagnosis.core.routing.settings import check_unapplied
-from tests.support.diagnosis.evidence import cluster, node, pod, pod_namespace, session
+from tests.support.diagnosis.evidence import (
+    cluster,
+    misconfigured,
+    node,
+    pod,
+    pod_namespace,
+    session,
+    system_pod,
+)
 from tests.support.diagnosis.obstacles import facts, names
 
 
 def setting(**fields: Any) -> dict[str, Any]:
-    texts = {"kind": "wrong-interface", "cause": "It is wrong.", "remedy": "Correct it"}
-    return texts | {"peers": [], "is_local": True, "needs_failed_session": False} | fields
+    return misconfigured("wrong-interface", "It is wrong.", "Correct it", is_local=True) | fields
 
 
 def find(*settings: dict[str, Any], sessions: Any = ()):
@@ -87,12 +94,7 @@ def test_all_other_values_are_on_the_far_side_and_eight_commands_are_shown() -> 
 
 
 def test_an_edit_that_no_pod_has_read_is_a_note() -> None:
-    system = {
-        "namespace": "ns",
-        "name": "flannel",
-        "restart": ["restart"],
-        "unapplied": ["X was 1"],
-    }
+    system = system_pod("ns", "flannel", restart=["restart"], unapplied=["X was 1"])
     (note,) = check_unapplied(cluster(node("node-0", system_pods=[system]), "node-1"))
     assert (note.kind, note.depth, note.is_note) == (
         "setting-not-applied",
@@ -107,8 +109,7 @@ def test_an_edit_that_no_pod_has_read_is_a_note() -> None:
 def test_a_missing_calico_node_explains_its_daemons_pod_and_disconnects_local_pods() -> None:
     web, far = pod("web"), pod("far", node="node-1", ip="10.244.1.5")
     system_pods = [
-        {"namespace": "kube-system", "pod": name, "daemons": [name]}
-        for name in ("bird", "kube-proxy")
+        system_pod("kube-system", name, name, pod=name) for name in ("bird", "kube-proxy")
     ]
     settings = [setting(kind="calico-node-missing"), setting()]
     evidence = cluster(

@@ -9,7 +9,7 @@ import pytest
 from podwire.diagnosis.core.history import lapses
 from podwire.diagnosis.core.services.checks import check
 from podwire.emulator.kube.client.meta import parse_time
-from tests.support.diagnosis.evidence import Fields, listener, pod, service
+from tests.support.diagnosis.evidence import Fields, listener, node_history, pod, service
 from tests.support.diagnosis.services import cluster_with, event
 
 if TYPE_CHECKING:
@@ -66,12 +66,14 @@ def findings(
             "name": "main",
             "exit_age_s": None,
             "last_line_age_s": 999,
+            "output_age_s": 999,
+            "last_listeners": None,
         }
         activities.append(running | {"failed_calls": [call]})
     now = parse_time(STARTED) + after_s
     flow = {"source": "172.17.4.201", "destination": web["status"]["podIP"], "port": 80}
     drops = [flow | {"reason": drop_reason, "last": now}] if drop_reason else []
-    history = {"now": now, "containers": activities, "drops": drops}
+    history = node_history(now, containers=activities, drops=drops)
     fields: Fields = {"listening": {"web": [*listening, 9100]}, "node_state": {"history": history}}
     return examine(cluster_with(web, service("web"), *events, **fields))
 

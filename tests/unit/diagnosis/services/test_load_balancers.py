@@ -75,9 +75,10 @@ def test_only_a_load_balancer_without_any_external_address_is_pending() -> None:
     assert traffic.unassigned(foreign(status=balanced_at("192.0.2.1")), evidence) is None
 
 
-def test_the_settings_come_from_the_first_node_that_reports_them() -> None:
-    assert traffic.unassigned(foreign(), cluster_with()) is None
-    assert traffic.unannounced(unannounced_service(), cluster_with()) is None
+def test_the_settings_come_from_the_first_node_that_responds() -> None:
+    all_silent = cluster_with(node_state=SPEAKERS, topology=topology("node-7"))
+    assert traffic.unassigned(foreign(), all_silent) is None
+    assert traffic.unannounced(unannounced_service(), all_silent) is None
     with_silent_node = topology("node-7", "node-0")
     evidence = cluster_with(node_state=SPEAKERS, topology=with_silent_node)
     assert kind_of(traffic.unassigned(foreign(), evidence)) == "load-balancer-pending"
@@ -185,7 +186,14 @@ def test_an_address_that_a_pool_has_lost_is_linked_to_that_change() -> None:
             settings_of(pool(addresses=[each]) | {"apiVersion": "metallb.io/v1beta1"})
             for each in ("172.18.0.240/28", "172.18.0.40/32")
         )
-        change: Any = {"time": 2e9, "before": before, "after": after, "is_partial": False}
+        change: Any = {
+            "time": 2e9,
+            "before": before,
+            "after": after,
+            "is_partial": False,
+            "is_replaced": False,
+            "held": [],
+        }
         evidence = replace(
             cluster_with(*services), object_changes=[change], changed_objects={key_of(after): after}
         )
@@ -207,7 +215,15 @@ def test_an_unused_address_is_linked_to_the_service_that_is_no_load_balancer_any
         settings_of(service("web", type=each) | {"apiVersion": "v1"})
         for each in ("LoadBalancer", "ClusterIP")
     )
-    change: Any = {"time": 2e9, "actor": "", "before": before, "after": after, "is_partial": False}
+    change: Any = {
+        "time": 2e9,
+        "actor": "",
+        "before": before,
+        "after": after,
+        "is_partial": False,
+        "is_replaced": False,
+        "held": [],
+    }
     evidence = replace(
         cluster_with(service("web")),
         object_changes=[change],

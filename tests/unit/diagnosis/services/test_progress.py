@@ -8,7 +8,7 @@ import pytest
 
 from podwire.diagnosis.core.services.checks import check
 from podwire.emulator.kube.client.meta import parse_time
-from tests.support.diagnosis.evidence import Fields, pod
+from tests.support.diagnosis.evidence import Fields, node_history, pod
 from tests.support.diagnosis.services import cluster_with
 
 STARTED = "2026-01-01T00:00:00Z"
@@ -32,9 +32,12 @@ def verdicts(
         "exit_age_s": None,
         "last_line": "migrated table 16",
         "last_line_age_s": 5.0,
+        "output_age_s": 5.0,
+        "unfinished_line": "",
+        "last_listeners": None,
         "failed_calls": [],
     }
-    history = {"now": parse_time(STARTED) + after_s, "containers": [activity | fields]}
+    history = node_history(parse_time(STARTED) + after_s, containers=[activity | fields])
     evidence = cluster_with(web, listening={"web": ports}, node_state={"history": history})
     return [(each.kind, each.is_note) for each in check(evidence)]
 
@@ -44,8 +47,8 @@ def test_a_short_start_is_not_mentioned() -> None:
 
 
 def test_only_recent_output_is_progress() -> None:
-    assert verdicts(last_line_age_s=119) == NOTE
-    assert verdicts(last_line_age_s=121) == STUCK
+    assert verdicts(last_line_age_s=119, output_age_s=119) == NOTE
+    assert verdicts(last_line_age_s=121, output_age_s=121) == STUCK
     assert verdicts(last_line="Please wait:", last_line_age_s=290, output_age_s=1) == NOTE
 
 

@@ -65,7 +65,7 @@ export class Schedule {
       // Its reports of arrivals are late too.
       this.#reporting.delete(node);
       this.#doubt(t, ({ peer }) => peer === node);
-    } else if (kind === "status" && event.state !== "unsupported") this.#reporting.add(node);
+    } else if (kind === "status") this.#reporting.add(node);
     if (kind === "dropped") this.#doubt(t, ({ peer }) => peer === node);
     if (kind === "gap" || kind === "opened") this.#doubt(t, () => true);
     if (kind === "opened") this.#reporting.clear();

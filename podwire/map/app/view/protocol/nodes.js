@@ -12,7 +12,6 @@ const STATUS_WORDS = new Map([
   ["down", "stopped"],
   ["hung", "hung"],
   ["silent", "no events"],
-  ["unsupported", "no events"],
   ["waiting", "waiting"],
 ]);
 // A node's tag shows its own note, such as a refutation, for this long.

@@ -5,8 +5,6 @@ from __future__ import annotations
 import ast
 import functools
 import inspect
-import json
-import logging
 import os
 import re
 import textwrap
@@ -21,14 +19,12 @@ from podwire.emulator.base.control_methods import (
     SupervisorMethod,
 )
 from podwire.emulator.host.control.client import ServerClient
-from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
-from podwire.emulator.host.sockets.control import Call, ControlServer
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
+    from collections.abc import Iterator
     from enum import StrEnum
     from pathlib import Path
 
@@ -100,7 +96,7 @@ def test_a_client_has_exactly_the_declared_methods(methods: type[StrEnum]) -> No
 @pytest.mark.parametrize("method", [each for methods in CLIENTS for each in methods])
 def test_a_client_sends_the_parameters_that_the_handlers_read(method: StrEnum) -> None:
     source = textwrap.dedent(inspect.getsource(getattr(CLIENTS[type(method)], method)))
-    senders = ("_call", "_call_recent", "_stream")
+    senders = ("_call", "_stream")
     [call] = [call for name, call in calls_in(ast.parse(source)) if name in senders]
     assert ast.unparse(call.args[0]) == f"{type(method).__name__}.{method.name}"
     handlers = handlers_of(method)
@@ -116,22 +112,3 @@ def test_upgrades_are_served() -> None:
 def test_only_the_typed_clients_call_methods_by_name() -> None:
     users = {path for path, text in SOURCES.items() if re.search(r"\bControlClient\b", text)}
     assert users == {ROOT / "emulator/host/control/client.py"}
-
-
-def test_released_methods_remain() -> None:
-    released = json.loads((ROOT / "tests/released/interface-1/control-sockets.json").read_text())
-    served = {"supervisor": SupervisorMethod, "node": NodeMethod, "controlplane": ServerMethod}
-    for server, names in released.items():
-        assert {*names} <= {*served[server]}
-
-
-async def test_exec_sends_no_empty_style_which_the_first_release_rejects() -> None:
-    async def run(call: Call) -> AsyncGenerator[object, None]:
-        yield call.param("style", str, "default")
-
-    transport, server = InProcess(), ControlServer({"exec": run}, logging.getLogger("test"))
-    await server.listen("node", transport)
-    async with NodeClient("node", transport) as node:
-        assert [item async for item in node.exec(["true"])] == ["default"]
-        assert [item async for item in node.exec(["true"], style="2017")] == ["2017"]
-    await server.close()
