@@ -1,13 +1,17 @@
-"""Compatibility with released versions: their stored data can be read, their interfaces work.
+"""The promises to users: their stored data opens, and what the manual of 0.7.0 shows works.
 
-``etcd-N``, ``cluster-N`` and ``images-N`` hold data in version N of their formats, with the commit
-that wrote it; a later release with the same format adds its commit to the directory's name.
-``machines-N`` holds the homes of two machines of one cluster, and ``protocol-N.json`` the messages
-between machines.
-``interface-N`` lists what release N of the product offers.
-``replays-COMMIT`` holds the replay files that a release's search wrote for the examples.
-``sessions-N`` holds sessions that the browser saved, in version N of their format.
-``verdicts-COMMIT`` holds a release's verdicts for the inputs in ``verdicts``.
-``suites`` runs the releases' own tests.
-``python -m tests.released.write`` writes the other folders.
+Stored data, each directory with the commit that wrote it:
+
+- ``etcd-N``, ``cluster-N``, ``images-N`` and ``sessions-N`` are in version N of their formats; a
+  later release with the same format adds its commit to the directory's name.
+- ``machines-N`` has the homes of two machines of one cluster.
+- ``replays-COMMIT`` has the replay files that a release's search wrote for the examples, and
+  ``scenario-replays`` those for one small test.
+
+``cluster-files/COMMIT``, ``lessons`` and ``reach`` have files as users write them.
+
+``manual-VERSION`` has what the manual of a release shows.  The package ``manual`` compares it with
+the working tree, and passes a difference only if the changelog has its upgrade step.
+
+``python -m tests.released.write`` records a release.
 """

@@ -138,7 +138,7 @@ def export(commit: str) -> Path:
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
         try:
-            extract(commit, Path(scratch, "source"), "pyproject.toml", *PRODUCT)
+            extract(commit, Path(scratch, "source"), ":!tests", ":!docs")
         except LookupError as error:
             pytest.skip(str(error))
         Path(scratch, "source").rename(folder)

@@ -1,9 +1,10 @@
-"""Writes the folders of stored data and interfaces, by running a given commit.
+"""Writes the folders of stored data and of manuals, by running a given commit.
 
     python -m tests.released.write etcd CHECKOUT tests/released/etcd-2
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-3 [NAME ...]
     python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
+    python -m tests.released.write manual CHECKOUT tests/released/manual-VERSION
     python -m tests.released.write replays CHECKOUT tests/released/replays-COMMIT [NAME ...]
     python -m tests.released.write sessions CHECKOUT tests/released/sessions-2
 
@@ -40,6 +41,16 @@ from tests.released.etcd_requests import HIDDEN, ROOT, fill_log, fill_snapshot, 
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import objects
 from tests.released.machines import install, join, start_web, until_web_responds
+from tests.released.manual import (
+    cluster_files,
+    command_line,
+    examples,
+    outputs,
+    pytest_names,
+    python_names,
+    variables,
+)
+from tests.released.manual.recorded import ARCHIVE
 from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
@@ -280,6 +291,17 @@ def write_images(checkout: Checkout, folder: Path) -> None:
     pack(checkout.home, folder / "home.tar.xz")
 
 
+def write_manual(checkout: Checkout, folder: Path) -> None:
+    """Write what the manual shows, for test_manual.py and test_manual_examples.py."""
+    write_json(folder / "command-line.json", command_line.record(checkout))
+    write_json(folder / "cluster-files.json", cluster_files.record(checkout))
+    write_json(folder / "python-names.json", python_names.record(checkout))
+    write_json(folder / "pytest-names.json", pytest_names.record(checkout))
+    write_json(folder / "variables.json", variables.record(checkout))
+    write_json(folder / "outputs.json", outputs.record(checkout))
+    write_json(folder / "examples.json", examples.record(checkout, folder / ARCHIVE))
+
+
 def write_replay(example: str, checkout: Checkout, folder: Path) -> None:
     """Write the replay file of the search for an example's planted bug."""
     for file in checkout.path.glob(f"examples/testing/search/*{example}.py"):
@@ -310,6 +332,7 @@ WRITERS = {
     "etcd": write_etcd,
     "machines": write_machines,
     "images": write_images,
+    "manual": write_manual,
     "sessions": write_sessions,
 }
 NAMED_WRITERS = {
