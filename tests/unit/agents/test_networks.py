@@ -65,6 +65,19 @@ def test_packages_are_looked_through_only_for_other_names(monkeypatch: pytest.Mo
         networks.find("another")
 
 
+def test_a_subcommand_from_a_package_replaces_only_an_unreserved_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "replacing_cli.py").write_text(VERB)
+    entry_points = {"podwire.verbs": {"list": "replacing_cli", "version": "replacing_cli"}}
+    monkeypatch.syspath_prepend(str(write_metadata(tmp_path, "replacing", entry_points)))
+    assert main(["list", "--name", "mine", "hello"]) == 3
+    assert main(["version"]) == 0
+    with pytest.raises(SystemExit):
+        main(["--help"])
+    assert " ".join(capsys.readouterr().out.split()).count("replaces the built-in") == 1
+
+
 def test_the_example_is_found_by_its_metadata(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
