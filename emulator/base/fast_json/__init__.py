@@ -1,7 +1,7 @@
-"""Strict, compact JSON with orjson's interface, from the fastest library that is installed.
+"""Strict, compact JSON with orjson's interface, from orjson or else the standard library.
 
-orjson's wheels for Python 3.15 need glibc 2.39, which Debian 12 lacks, so msgspec is installed
-there instead.  It is about as fast, but takes 10 ms longer to import.  A browser has neither.
+A browser has no orjson, and Podwire does not require it on Python 3.15, where its wheels need
+glibc 2.39, which Debian 12 lacks.
 """
 
 from __future__ import annotations
@@ -14,10 +14,7 @@ else:
     try:
         import orjson as _library
     except ModuleNotFoundError:
-        try:
-            from podwire.emulator.base.fast_json import with_msgspec as _library
-        except ModuleNotFoundError:
-            from podwire.emulator.base.fast_json import standard as _library
+        from podwire.emulator.base.fast_json import standard as _library
 
 OPT_APPEND_NEWLINE: Final = _library.OPT_APPEND_NEWLINE
 OPT_PASSTHROUGH_SUBCLASS: Final = _library.OPT_PASSTHROUGH_SUBCLASS

@@ -1,4 +1,4 @@
-"""The implementations of orjson's interface agree; ``fast_json`` is orjson before Python 3.15."""
+"""The standard library's backend agrees with orjson."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from podwire.emulator.base import fast_json
-from podwire.emulator.base.fast_json import standard, with_msgspec
+from podwire.emulator.base.fast_json import standard
 from tests.support.strategies import UNICODE
 
+WITH_ORJSON = pytest.mark.skipif(fast_json.loads is standard.loads, reason="orjson is missing")
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**65), 2**65) | st.floats() | st.text(UNICODE),
     lambda inner: (
@@ -46,6 +47,7 @@ def written(library: Any, value: Any) -> Any:
     return repr(json.loads(data)) if b"e-" in data or b"0.0000" in data else data
 
 
+@WITH_ORJSON
 @given(VALUES.map(lambda value: json.dumps(value).encode()), st.just(None) | st.integers(0, 40))
 @example(b'["\\ud800"]', None)
 @example(b'"\\ud83d\\ude00"', None)
@@ -58,8 +60,7 @@ def written(library: Any, value: Any) -> Any:
 @example(b"[" * 1_000_000, None)
 @example(b'"' + b"[" * 1025 + b'"', None)
 def test_json_is_read_as_by_orjson(data: bytes, end: int | None) -> None:
-    for library in (standard, with_msgspec):
-        assert read(library, data[:end]) == read(fast_json, data[:end])
+    assert read(standard, data[:end]) == read(fast_json, data[:end])
 
 
 def test_the_standard_decoder_has_orjsons_limit_of_depth() -> None:
@@ -67,6 +68,7 @@ def test_the_standard_decoder_has_orjsons_limit_of_depth() -> None:
         standard.loads(b"[" * 1025 + b"]" * 1025)
 
 
+@WITH_ORJSON
 @given(VALUES)
 @example({1: 2})
 @example([float("nan")])
@@ -75,13 +77,11 @@ def test_the_standard_decoder_has_orjsons_limit_of_depth() -> None:
 @example(nested(standard.MAX_WRITE_DEPTH))
 @example(nested(standard.MAX_WRITE_DEPTH + 2))
 def test_json_is_written_as_by_orjson(value: Any) -> None:
-    for library in (standard, with_msgspec):
-        assert written(library, value) == written(fast_json, value)
+    assert written(standard, value) == written(fast_json, value)
 
 
-@given(VALUES)
-@example({None: type("Name", (str,), {})("a")})
-def test_msgspec_writes_the_same_values_as_the_standard_encoder(value: Any) -> None:
-    line = with_msgspec.dumps(value, option=with_msgspec.OPT_APPEND_NEWLINE)
-    assert line.endswith(b"\n")
-    assert repr(json.loads(line)) == repr(json.loads(standard.dumps(value)))
+@pytest.mark.parametrize("library", [standard, fast_json], ids=["standard", "chosen"])
+def test_a_line_is_compact_utf_8(library: Any) -> None:
+    line = library.dumps({"ü": [1, None]}, option=library.OPT_APPEND_NEWLINE)
+    assert line == '{"ü":[1,null]}\n'.encode()
+    assert library.loads(line) == library.loads(line.decode()) == {"ü": [1, None]}
