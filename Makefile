@@ -14,7 +14,7 @@ COMPILE_IMPORTS = $(BIN)/python -c \
 # Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help affected test-released record-runs search-examples source-rules \
+.PHONY: help affected record-runs search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
   test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks all-gate \
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
@@ -94,7 +94,7 @@ GATE_UNIT_FIRST = tests/unit/agents tests/unit/emulator/kube tests/unit/emulator
 # The simulations repeat these, because CI runs them with another version of Python.
 BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
-# pytest plugin and the released interface.
+# pytest plugin and the released manual.
 GATE_CLUSTERS = \
   tests/e2e/networks/test_fault_recovery.py \
   tests/sim/cluster/test_incidents.py \
@@ -102,8 +102,9 @@ GATE_CLUSTERS = \
   tests/e2e/docs/test_typed_calico_tutorial.py \
   tests/e2e/networks/test_calico_components.py \
   tests/e2e/testing/test_python_cluster.py \
-  tests/released/test_interface.py \
-  tests/released/test_protocol.py
+  tests/released/test_cluster_files.py \
+  tests/released/test_manual.py \
+  tests/released/test_upgrade_steps.py
 GATE = $(GATE_UNIT) $(GATE_CLUSTERS)
 # The gate finds only these programs of the host, so it cannot come to depend on an installed peer.
 HOST_PROGRAMS = basename bash cat cp dirname env grep sed sh sleep
@@ -221,9 +222,6 @@ affected: SLOW ?= 0
 affected: setup ## Run the fast tests of a change, and list the slower ones [BASE=HEAD] [SLOW=1]
 	@$(BIN)/python -m tools.suite.affected --slow="$(SLOW)" -- "$(BASE)" \
 	  $(PYTEST) $(call workers,$(JOBS))
-
-test-released: setup ## Run the releases' own examples and API tests against this tree
-	$(BIN)/python -m tests.released.suites $(PYTEST_ARGS)
 
 record-runs: setup ## Record the packets' digests that every version of Python must reproduce
 	$(BIN)/python -m tests.support.recorded_runs
