@@ -14,7 +14,7 @@ METHOD_COLUMN: Final = "method"
 # Raise this with any change that gives an unchanged network other figures.  Method 2 measures
 # complete nodes, with echoes at a fixed rate.
 METHOD: Final = 2
-# Releases before 0.6.0 recorded no method: it was 1 up to 0.4.0, and 2 in 0.5.0.
+# Rows stored before 0.6.0 have no method: it was 1 up to 0.4.0, and 2 in 0.5.0.
 UNRECORDED: Final = 0
 
 

@@ -67,7 +67,7 @@ async def _solve_immediately(lesson: Lesson, report: Callable[..., None]) -> Non
         message = f"solution: the checks fail after the pods are recreated ({failed})"
         if any(check.probe or check.backend for check in lesson.checks):
             raise PodwireError(f"{message}; keep no state in a running pod or for its address")
-        return report(message, "note")  # lessons of releases before 0.3.0 stay valid
+        return report(message, "note")  # lesson files stored before 0.3.0 stay valid
 
 
 async def _solve_later(lesson: Lesson, report: Callable[[str], None]) -> None:

@@ -87,7 +87,7 @@ class Origin:
     # Identifies the lesson's text, which a log does not contain: a learner could change its checks.
     lesson_hash: str = ""
     network: str = ""
-    # Whether the playground has system pods; before 0.5.0, it had none.
+    # Whether the playground has system pods; sessions stored before 0.5.0 have none.
     system_pods: bool = False
     seed: int = 0
     # The versions that recorded the session, which explain a replay that differs.

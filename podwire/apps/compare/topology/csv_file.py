@@ -26,12 +26,11 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 _PARAMETERS: Final = Condition._fields[: Condition._fields.index("fields")]
-COLUMNS: Final = (*_PARAMETERS, "seed", "links", *METRICS)
-# The files of releases before 0.6.0 lack these.  They follow all columns of those files,
-# which scripts may read by position.
-_LATER_COLUMNS: Final = ("round_trip_ms", "latency_stretch")
 # A column for each field of ``network`` follows these.
-_FIRST_COLUMNS: Final = tuple(name for name in COLUMNS if name not in _LATER_COLUMNS)
+COLUMNS: Final = (*_PARAMETERS, "seed", "links", *METRICS)
+# Files stored before 0.6.0 lack these.
+_OPTIONAL_COLUMNS: Final = ("round_trip_ms", "latency_stretch")
+_REQUIRED_COLUMNS: Final = tuple(name for name in COLUMNS if name not in _OPTIONAL_COLUMNS)
 # Further columns, only in a file that has runs with a schedule.
 SCHEDULE_COLUMNS: Final = ("schedule", "timeline")
 _TEXT_COLUMNS: Final = {"topology", "measured_with", "network"}
@@ -48,10 +47,9 @@ def to_csv(results: Sequence[Result]) -> str:
     """Return the file; a cell is empty for a default, a missed recovery, or no such metric."""
     paths = sorted({path for each in results for path, _ in each.condition.fields})
     out = io.StringIO()
-    columns = [*_FIRST_COLUMNS, *(FIELD_PREFIX + path for path in paths)]
+    columns = [*COLUMNS, *(FIELD_PREFIX + path for path in paths)]
     if any(each.condition.schedule for each in results):
         columns += SCHEDULE_COLUMNS
-    columns += _LATER_COLUMNS
     if any(each.method for each in results):
         columns.append(METHOD_COLUMN)
     writer = csv.DictWriter(out, columns, lineterminator="\n")
@@ -77,8 +75,8 @@ def from_csv(text: str) -> list[Result]:
     """Read what ``to_csv`` wrote; raises UsageError."""
     sheet = Sheet(text)
     fields = [*filter(_is_field, sheet.columns)]
-    optional = [*fields, *SCHEDULE_COLUMNS, *_LATER_COLUMNS, METHOD_COLUMN]
-    if problem := sheet.mismatch(_FIRST_COLUMNS, optional):
+    optional = [*fields, *SCHEDULE_COLUMNS, *_OPTIONAL_COLUMNS, METHOD_COLUMN]
+    if problem := sheet.mismatch(_REQUIRED_COLUMNS, optional):
         raise UsageError(
             f"not a CSV file of podwire compare --topology: {problem}; use another file for these "
             "results"

@@ -1,6 +1,6 @@
 """Parses a lesson's text: CommonMark with tables, without HTML (pure).
 
-Lessons of releases before 0.4.0 are plain text, so the parser differs from CommonMark where that
+Lesson files stored before 0.4.0 have plain text, so the parser differs from CommonMark where that
 would remove characters from such a text, or join its indented commands to a paragraph.
 """
 

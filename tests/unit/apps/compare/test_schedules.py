@@ -13,7 +13,7 @@ import pytest
 from podwire import Cluster, UsageError
 from podwire.apps.compare.topology.core.periods import always_connected, periods_of
 from podwire.apps.compare.topology.core.results import Condition, Result, Sample
-from podwire.apps.compare.topology.csv_file import FORMAT, from_csv, to_csv
+from podwire.apps.compare.topology.csv_file import COLUMNS, FORMAT, from_csv, to_csv
 from podwire.apps.compare.topology.reproduction import advice_lines, commands
 from podwire.apps.compare.topology.runs import Job
 from podwire.apps.compare.topology.schedule import read_schedule
@@ -81,7 +81,7 @@ def test_long_schedules_have_different_names() -> None:
 def test_a_timeline_is_saved_and_only_a_schedule_adds_columns() -> None:
     plain = Result(PLAIN, 1, 4, {"recovery_s": 1})
     assert from_csv(to_csv([plain, RESULT])) == [plain, RESULT]
-    assert to_csv([plain]).splitlines()[0].endswith(",latency_stretch,method")
+    assert to_csv([plain]).splitlines()[0].split(",") == [*COLUMNS, "method"]
     assert FORMAT.from_journal(json.loads(json.dumps(FORMAT.to_journal(RESULT)))) == RESULT
 
 

@@ -105,15 +105,17 @@ def test_a_csv_file_without_round_trips_is_still_read() -> None:
     assert [each.values for each in from_csv(text)] == [results(2)[0].values]
 
 
-def test_added_runs_move_no_column_of_an_earlier_file() -> None:
+def test_a_stored_file_with_fewer_columns_keeps_its_values() -> None:
     header = (
         "topology,nodes,loss_percent,latency_ms,measured_with,settle_s,duration_s,network,seed,"
         "links,delivered_percent,recovery_s,stretch,false_failures,control_bytes_per_s,"
         "control_packets_per_s,network.a,schedule,timeline"
     )
     row = "ring,9,0,0,virtual time,90,60,gossip,1,9,100,2,,,,,1s,cuts,3s/60/0"
-    lines = to_csv([*from_csv(f"{header}\n{row}\n"), *results(3)]).splitlines()
-    assert lines[:2] == [f"{header},round_trip_ms,latency_stretch,method", f"{row},,,"]
+    text = to_csv([*from_csv(f"{header}\n{row}\n"), *results(3)])
+    stored = dict(zip(header.split(","), row.split(","), strict=True))
+    added = dict.fromkeys(("round_trip_ms", "latency_stretch", "method"), "")
+    assert next(csv.DictReader(text.splitlines())) == stored | added
 
 
 def test_a_row_of_totals_is_not_a_run() -> None:
