@@ -56,8 +56,6 @@ def collect() -> tuple[dict[str, bytes], dict[str, str]]:
         if each is not own:
             paths |= listed
     files = {name: path.read_bytes() for name, path in paths.items() if not _UNUSED.search(name)}
-    metadata = f"Metadata-Version: 2.1\nName: podwire\nVersion: {own.version}\n"
-    files[f"podwire-{own.version}.dist-info/METADATA"] = metadata.encode()
     return files, licenses
 
 
