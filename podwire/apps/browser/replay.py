@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.apps.browser.core.input_log import LINES, Kind
 from podwire.apps.browser.core.log_format import MAX_BYTES, parse_log
-from podwire.apps.browser.core.recorder import clock_text, describe
+from podwire.apps.browser.core.recorder import advice_after_difference, clock_text, describe
 from podwire.apps.browser.origin import current_origin
 from podwire.apps.browser.pacing import Pacer
 from podwire.apps.browser.run import Run, describe_error
@@ -115,6 +115,10 @@ def replay(log: InputLog, source: str, write: Callable[[str], None]) -> bool:
     """Write the transcript and the verdict; return False if the lesson is not solved.
 
     ``source`` is the text of the log's lesson, or empty for a playground.
+
+    After a difference, failed checks prove nothing: the learner's commands may have named a pod
+    that the replay does not have.  This raises PodwireError then.  Checks that pass still show
+    that the inputs repair the cluster.
     """
     recorded = log.origin
     lesson = parse(source, recorded.lesson) if recorded.lesson else None
@@ -140,7 +144,8 @@ def replay(log: InputLog, source: str, write: Callable[[str], None]) -> bool:
         run.recorder.finish_replay()
         current = current_origin(lesson=recorded.lesson, source=source, seed=recorded.seed)
         write(f"\n{_summary(log)}")
-        write(run.recorder.divergence(current) or "The output is the same as in the recording.")
+        divergence = run.recorder.divergence(current)
+        write(divergence or "The output is the same as in the recording.")
         if lesson is None:
             return True
         if recorded.lesson_hash != current.lesson_hash:
@@ -151,6 +156,11 @@ def replay(log: InputLog, source: str, write: Callable[[str], None]) -> bool:
         verdict = checking.result()
     finally:
         run.close()
+    if divergence and not verdict["solved"]:
+        raise PodwireError(
+            "no verdict: the checks fail, but the replay differs from the session; "
+            + advice_after_difference(recorded, current)
+        )
     *report, conclusion = _outcome(verdict).splitlines()
     write(printable("\n".join(["", *report, f"Verdict: {conclusion.lower()}"]), keep="\n\t"))
     return bool(verdict["solved"])

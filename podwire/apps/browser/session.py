@@ -13,8 +13,9 @@ To the page:
 - the input log: ``log`` {log, canUndo}, then ``recorded`` {input, canUndo}, ``end-of-log`` {end},
   ``unrecorded`` if it is full, and ``diverged`` {text} if its replay differed
 - ``output`` {data, terminal}, ``opened`` and ``closed`` {terminal}
-- ``clock`` {seconds}, ``paused`` {isPaused}, ``checked`` {solved, text, step}, ``skipped``,
-  ``revealed`` {what}, ``edit`` {name, text} and ``edited``
+- ``clock`` {seconds}, ``paused`` {isPaused}, ``skipped``, ``revealed`` {what}, ``edit``
+  {name, text} and ``edited``
+- ``checked`` {solved, text, step}, with ``hasDiverged`` for a check of a replay that differed
 - for a request, ``response`` {id, status}, ``chunk`` {id, data} and ``end`` {id}
 """
 

@@ -60,6 +60,8 @@ class Workspace:
         self._early: list[dict[str, Any]] = []
         # The events of the replay or of the current slice; each is the effect of an input.
         self._held: list[tuple[str, dict[str, object]]] = []
+        # Whether the replay has differed, and the user has not asked for a new check since.
+        self._doubts_checks = False
         self._reported_seconds: int | None = None
         self._reported_output: Digest | None = None
         self._run = Run(pacer, self._log, lesson, self, edits=bool(start.get("edits")))
@@ -115,6 +117,8 @@ class Workspace:
 
     def applying(self, entry: Input, *, is_new: bool) -> None:
         """See ``Audience``."""
+        if self.is_ready and entry.kind is Kind.CHECK:
+            self._doubts_checks = False
         if is_new:
             self._reported_output = None
             self._send("recorded", input=input_to_json(entry), canUndo=can_undo(entry))
@@ -148,6 +152,8 @@ class Workspace:
                 self._send("end-of-log", end=moment_to_json(end))
             events, self._held = self._held, []
             for kind, fields in events:
+                if kind == "checked" and self._doubts_checks:
+                    fields["hasDiverged"] = True
                 self._send(kind, **fields)
         elif is_new_second and (total_ms := self._log.end.at_ms):
             text = f"Replaying {clock_text(elapsed_ms)} of {clock_text(total_ms)}"
@@ -166,6 +172,7 @@ class Workspace:
         self._send("ready")
         self._send("log", log=log_to_json(log), canUndo=any(map(can_undo, log.inputs)))
         if divergence := recorder.divergence(self._origin):
+            self._doubts_checks = True
             self._send("diverged", text=divergence)
         if self._run.is_capturing:  # for a page that is gone
             self._run.submit(Input(Kind.END_OF_CAPTURE))

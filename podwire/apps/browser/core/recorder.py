@@ -138,6 +138,19 @@ def differences(recorded: Origin, current: Origin) -> list[str]:
     return sentences
 
 
+def advice_after_difference(recorded: Origin, current: Origin) -> str:
+    """Return how to get a verdict for a session whose replay differs."""
+    release = f"Podwire {recorded.podwire}" if recorded.podwire else "the release of its site"
+    if not differences(recorded, current) and recorded.podwire:
+        return printable(f"this release, {release}, recorded it, so check whether it was edited")
+    advice = f"replay it with {release}, which recorded it"
+    if recorded.python and recorded.python != current.python:
+        advice += f", on Python {recorded.python}"
+    if recorded.lesson_hash != current.lesson_hash:
+        advice += ", and with the lesson's text of that time"
+    return printable(advice)
+
+
 def describe(entry: Input) -> str:
     """Return an input as one line of printable text."""
     if entry.kind in (Kind.ACTION, Kind.PROBE):

@@ -58,6 +58,13 @@ SOLVING_WORKER = """onmessage = ({ data }) => {
   if (data.type === "check") postMessage({ type: "checked", solved: true, text: %s });
   if (data.type === "reveal") postMessage({ type: "revealed", what: data.what });
 };"""
+# Replays a failed check after a difference, and lets each new check fail too.
+DIVERGING_WORKER = """onmessage = ({ data }) => {
+  const failed = { type: "checked", solved: false, text: "FAIL  a goal" };
+  if (data.type === "start") postMessage({ type: "ready" });
+  if (data.type === "start") postMessage({ ...failed, hasDiverged: true });
+  if (data.type === "check") postMessage(failed);
+};"""
 # Collects the text of each terminal from the worker's messages, without the drawing of edits.
 KEEP_OUTPUTS = r"""window.Worker = class extends Worker {
   constructor(...options) {
@@ -331,6 +338,16 @@ async def test_markup_stays_text_and_storage_is_optional(page: Page, server: Ser
     await page.shows("1 of 13 solved")
     assert await page.evaluate(SOLVED) == ["#%C3%BCbung-1"]
     assert await page.evaluate("document.querySelectorAll('main img, main b b').length") == 0
+    assert page.errors == []
+
+
+async def test_a_check_that_fails_in_a_differing_replay_shows_no_verdict(
+    page: Page, server: Server
+) -> None:
+    server.replaced["worker.js"] = DIVERGING_WORKER
+    await page.go(f"{server.url}#overlay")
+    await page.shows("No verdict")
+    assert await check(page) == "failed"
     assert page.errors == []
 
 

@@ -117,6 +117,32 @@ def test_replay_that_differs_says_where_and_continues(page: Page) -> None:
     assert failed["text"] == "the session belongs to 'mine'; open it there"
 
 
+def test_a_repair_that_fails_only_in_the_replay_gets_no_verdict(
+    page: Page, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def lesson(value: int) -> str:
+        fault = f"sysctl -w net.ipv4.ip_forward=0; echo {value} > /tmp/value"
+        return example_with(fault=[{"node": "node-1", "run": fault}])
+
+    page.start(name="mine", lesson=lesson(1))
+    page.run("podwire exec node-1 -- sh -c 'sysctl -w net.ipv4.ip_forward=$(cat /tmp/value)'")
+    assert page.call("check", "checked")["solved"]
+    page.log["podwire"] = "0.6.0"
+    (saved := tmp_path / "session.json").write_text(json.dumps(page.log))
+    (changed := tmp_path / "mine.yaml").write_text(lesson(0))
+
+    reloaded(page, name="mine", lesson=lesson(0))
+    page.until(lambda: page.of("checked"))
+    assert page.of("checked", solved=False, hasDiverged=True)
+    assert "hasDiverged" not in page.call("check", "checked")
+
+    assert replay.main(str(saved), str(changed)) == 2
+    transcript, error = capsys.readouterr()
+    assert "The output differs from the recording after input 1 " in transcript
+    assert "Verdict" not in transcript
+    assert re.match(r"podwire: no verdict: .* with Podwire 0\.6\.0, which recorded it", error)
+
+
 @pytest.mark.parametrize("target", ["web", "no-such-name"])
 def test_clock_and_prompt_keep_running_under_a_request_loop(page: Page, target: str) -> None:
     """The fake wall clock counts iterations of the loop."""

@@ -27,7 +27,7 @@ from podwire.apps.browser.core.input_log import (
     hash_of_lesson,
 )
 from podwire.apps.browser.core.log_format import log_from_json, log_to_json, parse_log
-from podwire.apps.browser.core.recorder import Recorder, describe
+from podwire.apps.browser.core.recorder import Recorder, advice_after_difference, describe
 from podwire.emulator.base.errors import UsageError
 from tests.support.strategies import UNICODE
 
@@ -185,6 +185,22 @@ def test_difference_comes_with_what_has_changed() -> None:
         "It was recorded with Podwire 0.4.0, and this is 0.5.0."
     )
     assert hash_of_lesson("a\r\nb\r\n") == hash_of_lesson("a\nb") == "7e18f737311b2dc3"
+
+
+@pytest.mark.parametrize(
+    ("recorded", "advice"),
+    [
+        ({"podwire": "0.3.0\n"}, "replay it with Podwire 0.3.0\\n, which recorded it"),
+        ({"podwire": ""}, "replay it with the release of its site, which recorded it"),
+        ({"python": "3.9"}, "replay it with Podwire 0.4.0, which recorded it, on Python 3.9"),
+        ({"lesson_hash": "cd"}, "recorded it, and with the lesson's text of that time"),
+        ({}, "this release, Podwire 0.4.0, recorded it, so check whether it was edited"),
+    ],
+)
+def test_advice_after_a_difference_names_what_recorded_the_session(
+    recorded: dict[str, Any], advice: str
+) -> None:
+    assert advice_after_difference(replace(ORIGIN, **recorded), ORIGIN).endswith(advice)
 
 
 @pytest.mark.parametrize(

@@ -112,7 +112,7 @@ export class Feedback {
     }
   }
 
-  /** @param {"checking" | "failed" | "solved"} state */
+  /** @param {"checking" | "failed" | "solved" | "unknown"} state */
   showResult(state, title, ...children) {
     if (state !== "checking") this.#check.disabled = !(this.#part && this.#isRunning);
     this.#result.dataset.state = state;

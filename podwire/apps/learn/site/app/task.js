@@ -12,6 +12,8 @@ import { Steps } from "./steps.js";
  * @property {() => void} check Leads to `onChecked`.
  * @property {(what: "hint" | "solution") => void} reveal Leads to `onRevealed`.
  *
+ * @typedef {{solved: boolean, text: string, step?: number, hasDiverged?: boolean}} Result
+ *
  * @typedef {object} Task
  * @property {string} title
  * @property {{name: string, lesson: string} | {network: string}} start What the worker starts.
@@ -19,9 +21,13 @@ import { Steps } from "./steps.js";
  * @property {HTMLElement[]} buttons
  * @property {boolean} [hidesCauses] Whether the map would give away the answer.
  * @property {(isRunning: boolean) => void} [onRunning]
- * @property {(result: {solved: boolean, text: string, step?: number}) => void} [onChecked]
+ * @property {(result: Result) => void} [onChecked]
  * @property {(message: {what: string}) => void} [onRevealed]
  */
+
+const NO_VERDICT =
+  "The replay differs from the recording, so this check may have passed there. " +
+  "Check again to test the cluster as it is now.";
 
 const PLAYGROUND_EXAMPLES = {
   "Run a Service": [
@@ -71,13 +77,14 @@ export function lessonTask(lesson, next, actions) {
     hidesCauses: !steps,
     onRunning: (isRunning) => feedback.onRunning(isRunning),
     onRevealed: (message) => feedback.onRevealed(message),
-    onChecked({ solved, text, step = 0 }) {
+    onChecked({ solved, text, step = 0, hasDiverged }) {
       const hasAdvanced = steps && step > steps.completed;
       if (hasAdvanced) steps.advanceTo(step);
       if (solved) conclude(text);
       // The verdict of a replay can complete some steps and fail at a later one.
       else if (!hasAdvanced || /^FAIL /m.test(text)) {
-        feedback.showResult("failed", "Not solved yet", report(text));
+        if (hasDiverged) feedback.showResult("unknown", "No verdict", h("p", {}, NO_VERDICT));
+        else feedback.showResult("failed", "Not solved yet", report(text));
       }
     },
   };
