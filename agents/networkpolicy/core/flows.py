@@ -143,10 +143,6 @@ class PolicyProblem(NamedTuple):
     is_note: bool = False
 
 
-# The name under which networks of other packages may have imported it.
-Problem = PolicyProblem
-
-
 class Ruling(NamedTuple):
     """What one policy that selects a flow's pod decides."""
 

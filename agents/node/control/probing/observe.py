@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import NodeMethod
-from podwire.emulator.net.addr import LOOPBACK6, format_ip, ip_version, is_link_local, parse_address
+from podwire.emulator.net.addr import LOOPBACK6, format_ip, is_link_local
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.wire import pcapng
 
@@ -40,7 +40,6 @@ class Observer:
         return {
             NodeMethod.CAPTURE: self.capture,
             NodeMethod.NETNS: self.netns,
-            NodeMethod.ROUTES_TO: self.routes_to,
         }
 
     async def capture(self, call: Call) -> AsyncGenerator[CaptureChunk, None]:
@@ -133,14 +132,3 @@ class Observer:
             }
             for ns in spaces
         ]
-
-    async def routes_to(self, call: Call) -> dict[str, list[str]]:
-        """Serve ``NodeClient.routes_to``."""
-        found: dict[str, list[str]] = {}
-        for address in call.param("addresses", list):
-            ip = parse_address(address)
-            routes = self._kernel.root.routes("main", ip_version(ip))
-            matching = {route.dst for route in routes if ip in route.dst}
-            ordered = sorted(matching, key=lambda dst: -dst.length)
-            found[address] = [str(dst) for dst in ordered]
-        return found

@@ -276,7 +276,7 @@ class Tracer:
 
         ns = self._namespace_of(call.param("src", str))
         network = StackNetwork(ns)
-        network.iss = call.param("number", int, None)
+        network.iss = call.param("number", int)
         return await request(
             network,
             (call.param("dst", str), call.param("port", int)),

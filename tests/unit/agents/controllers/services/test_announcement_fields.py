@@ -76,7 +76,7 @@ def without_annotations(annotated: Object) -> Object:
     return stored
 
 
-# The messages are those of release 0.3.0, whose nodes parse them.
+# The messages are those that release 0.3.0 has stored in conditions.
 CASES = {
     "all interfaces": (cluster(l2={}), ELECTED, Announcement(node=FIRST)),
     "selected interfaces": (
