@@ -16,7 +16,7 @@ from podwire.agents.controllers.announcer.core import (
 from podwire.agents.controllers.announcer.moves import request_of, way_back
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.base.text.typos import similar
-from podwire.emulator.host.control.reasons import Reason, opening
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.labels import from_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.changes import trials
@@ -261,7 +261,7 @@ def _fix(inputs: Inputs, actual: int) -> Reason | None:
         repair = [guess for guess in guesses if guess.key.kind == "Node" and works([guess])]
     fix = reason_of(_KIND, repair, _any_node(inputs))
     if not repair[0].is_undo and pool in _opened_pools(repair, inputs):
-        fix = fix._replace(remedy=opening(f"all addresses of pool {pool} to clients", fix.remedy))
+        fix = fix._replace(opens=f"all addresses of pool {pool} to clients")
     if repair[0].current is None and not repair[0].is_undo:
         request = request_of(inputs.service)
         why = f", which the Service requests with the annotation {request}" if request else ""
@@ -273,7 +273,7 @@ def _fix(inputs: Inputs, actual: int) -> Reason | None:
         remedy = (
             "Add an advertisement for it; an undo would end the announcements of other Services."
         )
-        fix = fix._replace(remedy=remedy, commands=())
+        fix = fix._replace(remedy=remedy, commands=(), opens="")
     return fix._replace(cause=fix.cause + why)
 
 

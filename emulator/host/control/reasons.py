@@ -14,8 +14,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# The start of each remedy that allows something which is not known to have worked.
-OPENS: Final = "This opens"
 # The kind of a detail that names the setting by which a local pod's request keeps its source.  It
 # counts only if the reply is seen to lack a route; diagnosis adds that fact to the cause.
 NOT_MASQUERADED: Final = "not-masqueraded"
@@ -49,6 +47,9 @@ class Reason(NamedTuple):
     ``subject`` is the kind, name and namespace of the object that has the setting; without one,
     the finding is about this node.  With ``is_detail``, the decision is usually harmless, so it
     counts only if diagnosis finds a cause of this ``kind`` by itself.
+
+    If the remedy allows something that is not known to have worked, ``opens`` names that, as in
+    "all addresses of pool a to clients".  Diagnosis then warns that it may be closed on purpose.
     """
 
     kind: str
@@ -58,8 +59,4 @@ class Reason(NamedTuple):
     effect: str = ""
     subject: tuple[str, str, str] | None = None
     is_detail: bool = False
-
-
-def opening(what: str, remedy: str) -> str:
-    """Return a remedy with the warning that it opens something which may be closed on purpose."""
-    return f"{OPENS} {what}. Only if that is intended, {remedy[0].lower()}{remedy[1:]}"
+    opens: str = ""

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.base.text.typos import similar
-from podwire.emulator.host.control.reasons import opening
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 from podwire.emulator.kube.client.resource import SERVICES
@@ -107,8 +106,8 @@ def _explain(
 
     if problem.reason == "RefNotPermitted":
         opened = f"Service {backend.namespace}/{backend.name} to another namespace's routes"
-        remedy = opening(opened, "Create the grant")
-        return with_remedy(reason, remedy, _grant_command(route, backend))
+        reason = reason._replace(opens=opened)
+        return with_remedy(reason, "Create the grant", _grant_command(route, backend))
     if hint.field:
         command = patch_command("HTTPRoute", route, (*reference.path, hint.field), hint.value)
         return with_remedy(reason, "Correct the backend", command)

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.base.text.typos import similar
-from podwire.emulator.host.control.reasons import opening
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.counterfactuals import named
 from podwire.emulator.kube.gateway.attachment import parent_key
@@ -189,7 +188,8 @@ def _with_admission(reason: Reason, table: Table, parent: Parent) -> Reason:
     """
     gateway, namespace = table.gateway, namespace_of(parent.route)
     opened = f"{named('Gateway', gateway)} to all routes of the namespace {namespace}"
-    remedy = opening(opened, "Admit the namespace in the listener's allowedRoutes")
+    reason = reason._replace(opens=opened)
+    remedy = "Admit the namespace in the listener's allowedRoutes"
     for index, listener in enumerate(table.listeners):
         if not (listener.is_named_by(parent.reference) and listener.admits_http_routes):
             continue
@@ -205,7 +205,7 @@ def _with_admission(reason: Reason, table: Table, parent: Parent) -> Reason:
                 f"{reason.cause.removesuffix('.')}; the listener {listener.name} admits only "
                 f"namespaces labeled {','.join(labels)}."
             )
-            return with_remedy(reason._replace(cause=cause), opening(opened, remedy), command)
+            return with_remedy(reason._replace(cause=cause), remedy, command)
     return with_remedy(reason, remedy, describe_command("Gateway", gateway))
 
 

@@ -43,7 +43,7 @@ from podwire.diagnosis.core.explainers.service_failures import (
 from podwire.diagnosis.core.journal.undoing import continued
 from podwire.diagnosis.core.model.attempt import UNANSWERED
 from podwire.diagnosis.core.model.families import version_of
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, Subject, about_machine
+from podwire.diagnosis.core.model.finding import OPENS, Depth, FindingKind, Subject, about_machine
 from podwire.diagnosis.core.model.merge import merged
 from podwire.diagnosis.core.obstacles.attribution import root_of, with_session_fault
 from podwire.diagnosis.core.obstacles.survey import (
@@ -70,7 +70,6 @@ from podwire.diagnosis.core.services.traffic import explain_lost_address
 from podwire.diagnosis.core.views.objects import subject
 from podwire.diagnosis.core.views.places import machine_with
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.host.control.reasons import OPENS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.finding import (
+    OPENS,
     Depth,
     Finding,
     FindingKind,
@@ -116,11 +117,16 @@ def _finding_of_replies(replies: Sequence[tuple[str, Reason]], last_machine: str
 
 def finding_of(node: str, reason: Reason, effects: Sequence[str] = ()) -> Finding:
     """Return the finding for a reason that a machine gives; it is about an object, or ``node``."""
+    remedy = reason.remedy
+    if reason.opens:
+        remedy = (
+            f"{OPENS} {reason.opens}. Only if that is intended, {remedy[0].lower()}{remedy[1:]}"
+        )
     return Finding(
         FindingKind.of(reason.kind),
         Depth.CONFIGURATION,
         cause=reason.cause,
-        remedy=with_commands(reason.remedy, reason.commands),
+        remedy=with_commands(remedy, reason.commands),
         subject=Subject(*reason.subject) if reason.subject else Subject("Machine", node),
         effects=tuple(dict.fromkeys(effects)),
         node="" if reason.subject else node,

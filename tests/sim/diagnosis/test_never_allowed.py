@@ -79,7 +79,9 @@ async def test_a_misspelled_pool_does_not_announce_another(podwire_cluster: Clus
     assert "public" not in by_name["admin"].cause
     await paste(cluster, by_name["shop"].remedy)
     (closed,) = await cluster.diagnose()
-    assert closed.remedy.startswith("This opens all addresses of pool priv to clients.")
+    assert closed.remedy.startswith(
+        "This opens all addresses of pool priv to clients. Only if that is intended, "
+    )
 
     await run(cluster, "kubectl -n metallb-system delete l2advertisement link")
     fresh, second = await cluster.diagnose()

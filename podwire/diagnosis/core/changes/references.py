@@ -15,12 +15,11 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import after, search
 from podwire.diagnosis.core.journal.undoing import command_line
-from podwire.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.model.finding import OPENS, FindingKind
 from podwire.diagnosis.core.servers.alternatives import ROUTING_KINDS
 from podwire.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.diagnosis.core.services.ingress_backends import missing_backend
 from podwire.diagnosis.core.views.objects import subject
-from podwire.emulator.host.control.reasons import OPENS
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.changes.commands import needs_new_object
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP

@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.diagnosis.core.diffs.command_lines import split_remedy
-from podwire.emulator.host.control.reasons import OPENS
+from podwire.diagnosis.core.model.finding import OPENS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

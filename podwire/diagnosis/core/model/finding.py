@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from podwire.diagnosis.core.model.change import Change  # noqa: TC001 - for get_type_hints
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.host.control.node_changes import ChangeKey, Deletion
+
+# The start of each remedy that allows something which is not known to have worked.
+OPENS: Final = "This opens"
 
 
 class FindingKind(StrEnum):

@@ -47,9 +47,7 @@ if TYPE_CHECKING:
 
 EDGE = gateway("edge", listener("http"))
 ACCEPTED = {"type": "Accepted", "status": "True"}
-OPENS_EDGE = (
-    "This opens Gateway edge to all routes of the namespace shop. Only if that is intended,"
-)
+OPENS_EDGE = "Gateway edge to all routes of the namespace shop"
 
 
 def faults(tested: Object, *objects: Object) -> list[Reason]:
@@ -212,7 +210,8 @@ def test_the_first_named_http_listener_is_opened_to_only_one_more_namespace(
     reason = not_allowed(listener("tcp", 9, "TCP"), *listeners, **selection)
     term = {"key": "kubernetes.io/metadata.name", "operator": "In", "values": ["default", "shop"]}
     allowed = kinds | {"namespaces": {"from": "Selector", "selector": {"matchExpressions": [term]}}}
-    assert reason.remedy == f"{OPENS_EDGE} admit the namespace in the listener's allowedRoutes"
+    assert reason.opens == OPENS_EDGE
+    assert reason.remedy == "Admit the namespace in the listener's allowedRoutes"
     assert patch_of(reason) == ("gateway/edge", f"/spec/listeners/{index}/allowedRoutes", allowed)
 
 
@@ -228,9 +227,8 @@ def selecting(protocol: str = "HTTP", **selector: Any) -> Object:
 
 def test_a_namespace_gets_the_labels_that_a_listener_selects() -> None:
     reason = not_allowed(selecting(), selecting(matchLabels={"a": "1", "b": "2"}))
-    assert reason.remedy == (
-        f"{OPENS_EDGE} give the namespace the labels that the listener picky selects"
-    )
+    assert reason.opens == OPENS_EDGE
+    assert reason.remedy == ("Give the namespace the labels that the listener picky selects")
     assert reason.cause.endswith("the listener picky admits only namespaces labeled a=1,b=2.")
     assert reason.commands == [
         ["kubectl", "label", "namespace", "shop", "a=1", "b=2", "--overwrite"]
@@ -248,7 +246,8 @@ def test_a_namespace_gets_the_labels_that_a_listener_selects() -> None:
 )
 def test_no_command_is_offered_if_labels_cannot_satisfy_the_listener(picky: Object) -> None:
     reason = not_allowed(picky)
-    assert reason.remedy == f"{OPENS_EDGE} admit the namespace in the listener's allowedRoutes"
+    assert reason.opens == OPENS_EDGE
+    assert reason.remedy == "Admit the namespace in the listener's allowedRoutes"
     assert reason.commands == [["kubectl", "describe", f"gateway.{GROUP}/edge"]]
 
 
@@ -308,8 +307,8 @@ def test_the_offered_grant_permits_only_the_denied_reference() -> None:
     tested = route("r", {"backendRefs": [backend("web", namespace="far")]})
     (reason,) = faults(tested, EDGE, service("far/web"))
     assert reason.cause.endswith("refer to the Service web")
-    assert reason.remedy.startswith("This opens Service far/")
-    assert reason.remedy.endswith("Only if that is intended, create the grant")
+    assert reason.opens == "Service far/web to another namespace's routes"
+    assert reason.remedy == "Create the grant"
     ((*shell, text),) = reason.commands
     assert shell == ["sh", "-c", 'echo "$0" | kubectl create -f -']
     spec = {
