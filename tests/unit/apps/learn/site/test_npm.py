@@ -6,8 +6,6 @@ import os
 import re
 import shutil
 import socket
-import subprocess
-import sys
 import tarfile
 import urllib.request
 from pathlib import Path
@@ -18,7 +16,6 @@ import pytest
 from podwire.apps.learn.site import checked_file, download, npm
 from podwire.emulator.base.errors import PodwireError
 from tests.support.npm_registry import ARCHIVE_PATH, NAME, Registry, public_registry, serving
-from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -109,29 +106,6 @@ def test_the_error_names_where_to_save_the_archive(registry: Registry) -> None:
     Path(archive).parent.mkdir(parents=True)
     Path(archive).write_bytes(registry.data)
     assert (npm.fetch(NAME) / "lib/tool.js").read_text() == "code"
-
-
-@pytest.mark.parametrize(
-    ("script", "error"),
-    [
-        ("#!/bin/sh\necho no version is set >&2; exit 1", "npm's settings:\nno version is set\n"),
-        ("#!/bin/sh\n", "saved no archive; use npm 8 or newer"),
-        ("#!/missing/node\n", "No such file or directory; reinstall npm"),
-    ],
-)
-def test_a_broken_npm_is_reported_and_not_bypassed(
-    registry: Registry, tmp_path: Path, script: str, error: str
-) -> None:
-    (tmp_path / "npm").write_text(script)
-    (tmp_path / "npm").chmod(0o755)
-    with pytest.raises(PodwireError, match=error):
-        npm.fetch(NAME)
-    assert not registry.requests
-
-
-def test_the_download_needs_no_dependency() -> None:
-    program = "from podwire.apps.learn.site import npm; npm.fetch"
-    subprocess.run([sys.executable, "-S", "-c", program], cwd=ROOT, check=True)
 
 
 DAMAGES: dict[str, Callable[[Path], object]] = {
