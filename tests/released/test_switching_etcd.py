@@ -1,4 +1,4 @@
-"""As with 0.4.0, a control plane can alternate between the clusters of two etcds under one name."""
+"""A control plane can alternate between the clusters of two etcds under one name."""
 
 from __future__ import annotations
 
