@@ -68,9 +68,9 @@ def readable(mount: str, origin: str) -> str:
         sys.exit(f"podwire: {problem}")
     # The size is all that shows an edit: the build cache does not update modification times.
     if os.path.isfile(mount) and os.path.getsize(mount) != os.path.getsize(copy):
-        sys.exit(f"podwire: {problem}, or pass --build to update the image's outdated copy")
+        sys.exit(f"podwire: {problem}, or build the image again to update its copy")
     print(
-        f"podwire: warning: {problem}. Using the image's copy, which only --build updates",
+        f"podwire: warning: {problem}. Using the image's copy, which only a build updates",
         file=sys.stderr,
         flush=True,
     )

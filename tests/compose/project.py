@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 # The build context and the files that compose.yaml and the README use.
 DIRECTORIES: Final = ("podwire", "emulator", "agents", "etcd", "examples", "locks")
 FILES: Final = (
-    *("compose.yaml", "Dockerfile", ".dockerignore"),
+    *("compose.yaml", "pull-policy.compose.yaml", "Dockerfile", ".dockerignore"),
     *("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"),
 )
 # The additional CAs that a Debian host trusts.
@@ -119,7 +119,7 @@ class Project:
             self.compose("down", "--volumes", "--remove-orphans", "--timeout", "0", check=False)
 
     def remove_image(self) -> None:
-        images = (self.env["PODWIRE_IMAGE"], f"{self.name}-tests")
+        images = (self.env["PODWIRE_IMAGE"] or self.name, f"{self.name}-tests")
         self.run("docker", "image", "rm", *images, check=False)
 
     def run(self, *argv: str, check: bool = True, timeout_s: float = TIMEOUT_S) -> Done:

@@ -1,55 +1,34 @@
-"""``git pull`` and ``docker compose up``, with the image and the volumes that a release has left.
-
-Compose does not rebuild an existing image, so today's compose.yaml must suit the release's.
-"""
+"""After ``git pull``, ``docker compose up`` runs the new code, unless the user names an image."""
 
 from __future__ import annotations
 
 import json
-import shutil
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.compose.project import (
-    BUILD_TIMEOUT_S,
-    DIRECTORIES,
-    Project,
-    copy_authorities,
-    copy_tree,
-    wait_until,
-)
-from tests.released.checkout import extract
-from tests.released.suites.__main__ import RELEASES
+from podwire.emulator.base.version import VERSION
+from tests.compose.project import BUILD_TIMEOUT_S, Project, copy_tree, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-LAST, PREVIOUS, *_ = RELEASES
 ADDRESSES: Final = {"PODWIRE_SUBNET": "10.31", "PODWIRE_HOST": "127.0.0.31"}
 COMPONENTS: Final = ("etcd", "controlplane", "kube-0", "kube-1", "ui")
+NEXT_VERSION: Final = "99.0"
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
 
 
-def check_out(version: str, clone: Path) -> None:
-    try:
-        extract(RELEASES[version], clone)
-    except LookupError as error:
-        pytest.skip(str(error))
-    copy_authorities(clone)
+def replace_in(file: Path, old: str, new: str) -> None:
+    text = file.read_text()
+    assert old in text
+    file.write_text(text.replace(old, new))
 
 
-def pull(clone: Path) -> None:
-    """Replace a release's files with those of the working tree."""
-    for name in DIRECTORIES:
-        if (clone / name).exists():
-            shutil.rmtree(clone / name)
-    copy_tree(clone)
-
-
-def images(project: Project) -> set[str]:
-    return {project.container(service)["Image"] for service in COMPONENTS}
+def starts(project: Project) -> set[tuple[str, str]]:
+    containers = map(project.container, COMPONENTS)
+    return {(each["Id"], each["State"]["StartedAt"]) for each in containers}
 
 
 def objects(project: Project) -> set[str]:
@@ -58,41 +37,53 @@ def objects(project: Project) -> set[str]:
     return {each["metadata"]["uid"] for each in listed["items"]}
 
 
-def check_calico_runs(project: Project, expected_objects: set[str]) -> None:
-    assert json.loads(project.podwire("status", "-o", "json").out)["network"] == "calico"
-    wait_until(
-        "client reaches web",
-        lambda: project.podwire("trace", "client", "web:80", check=False).code == 0,
+def test_up_follows_the_clone_and_keeps_the_cluster(tmp_path: Path) -> None:
+    copy_tree(tmp_path)
+    project = Project(tmp_path, "upgrade", PODWIRE_NETWORK="calico", PODWIRE_IMAGE="", **ADDRESSES)
+    # The user's own project may have the default image.
+    replace_in(
+        tmp_path / "compose.yaml", "PODWIRE_IMAGE:-podwire", f"PODWIRE_IMAGE:-{project.name}"
     )
-    for node in ("kube-0", "kube-1"):
-        assert "proto bird" in project.podwire("exec", node, "--", "ip", "route").out
-    wait_until("the NodePort serves the page", lambda: project.serves_page(f"{project.host}:30080"))
-    assert objects(project) == expected_objects
-    assert {project.container(service)["RestartCount"] for service in COMPONENTS} == {0}
 
+    def compose(*words: str, image: str = "") -> str:
+        argv = ("env", f"PODWIRE_IMAGE={image}", "docker", "compose", *words)
+        return project.run(*argv, timeout_s=BUILD_TIMEOUT_S).out
 
-@pytest.mark.thorough(PREVIOUS)
-@pytest.mark.parametrize("version", [LAST, PREVIOUS])
-def test_calico_keeps_running_with_the_old_image_and_after_a_rebuild(
-    version: str, tmp_path: Path
-) -> None:
-    check_out(version, tmp_path)
-    with Project(tmp_path, "upgrade", PODWIRE_NETWORK="calico", **ADDRESSES).started() as project:
-        assert project.podwire("--version").out.split()[1] == version
-        released_images, created = images(project), objects(project)
+    with project.started():
+        first_images = (project.container("etcd")["Image"], f"{project.name}-tests")
+        first_ids = project.run("docker", "inspect", "--format={{.Id}}", *first_images).out.split()
+        first_starts, created = starts(project), objects(project)
+        compose("up", "-d")
+        assert starts(project) == first_starts
 
-        pull(tmp_path)
+        replace_in(tmp_path / "emulator/base/version.py", VERSION, NEXT_VERSION)
+        compose("up", "-d", image=project.name)
+        assert starts(project) == first_starts
+        assert project.podwire("--version").out == f"podwire {VERSION}\n"
+
         # The README sets it only for the first command.
         del project.env["PODWIRE_NETWORK"]
-        project.compose("up", "-d")
-        assert images(project) == released_images
-        check_calico_runs(project, created)
-        # The tests' image is the release's too; it must know all options of compose.yaml.
-        assert " passed in " in project.compose("run", "--rm", "tests", "--strict-config").out
+        try:
+            early = project.run(
+                *("docker", "compose", "run", "--rm", "tests"),
+                check=False,
+                timeout_s=BUILD_TIMEOUT_S,
+            )
+            remedy = f"restart it with 'docker compose -p {project.name} up -d'"
+            rejection = f"runs Podwire {VERSION}, but this is {NEXT_VERSION}; {remedy}"
+            assert early.code != 0
+            assert rejection in early.out + early.err
+            compose("up", "-d")
+        finally:
+            # They have lost their names, by which the project would remove them.
+            project.run("docker", "image", "rm", *first_ids, check=False)
 
-        project.run("docker", "compose", "up", "-d", "--build", timeout_s=BUILD_TIMEOUT_S)
-        assert images(project).isdisjoint(released_images)
-        # It has lost its name, by which the project would remove it.
-        project.run("docker", "image", "rm", *released_images, check=False)
-        check_calico_runs(project, created)
-        project.compose("exec", "-T", "ui", "touch", "/reports/writable")
+        assert project.podwire("--version").out == f"podwire {NEXT_VERSION}\n"
+        assert json.loads(project.podwire("status", "-o", "json").out)["network"] == "calico"
+        wait_until(
+            "client reaches web",
+            lambda: project.podwire("trace", "client", "web:80", check=False).code == 0,
+        )
+        assert objects(project) == created
+        assert {project.container(service)["RestartCount"] for service in COMPONENTS} == {0}
+        assert " passed in " in compose("run", "--rm", "tests")

@@ -174,11 +174,3 @@ def test_a_broken_cluster_gets_a_message_and_the_commands(
         # The commands do not depend on the nodes that the tour has seen.
         monkeypatch.setattr(compose_welcome, "fetch_status", AsyncMock(side_effect=TimeoutError))
         assert f"PODWIRE_NETWORK=calico {COMPOSE} up -d --scale node=1" in welcome()
-
-
-def test_an_older_image_prints_its_three_commands(tmp_path: Path) -> None:
-    for program, code in (("python3", 1), ("podwire", 0)):
-        (tmp_path / program).write_text(f"#!/bin/sh\nexit {code}\n")
-        (tmp_path / program).chmod(0o755)
-    output = run_service(Podwire(tmp_path, "old"), PATH=f"{tmp_path}:/usr/bin:/bin")
-    assert [line.strip() for line in output.splitlines()[1:]] == FIRST_COMMANDS

@@ -30,9 +30,9 @@ def test_a_copy_replaces_only_an_unreadable_file_that_seems_unchanged(
 
     monkeypatch.setattr(entrypoint, "_is_denied", lambda _: True)  # root ignores a file's mode
     assert entrypoint.readable(*arguments) == str(copy)
-    assert "only --build updates" in capsys.readouterr().err
+    assert "only a build updates" in capsys.readouterr().err
     mount.write_text("nodes: 20")
-    with pytest.raises(SystemExit, match="outdated copy"):
+    with pytest.raises(SystemExit, match="update its copy"):
         entrypoint.readable(*arguments)
     copy.unlink()
     with pytest.raises(SystemExit, match=r"`chmod -R a\+rX examples`$"):
