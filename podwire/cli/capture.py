@@ -190,7 +190,7 @@ async def _capture(
                     if args.pod:  # instead of the name of its network namespace
                         where = f"{args.interface} of pod {args.pod}, {args.node}"
                     print(f"capturing on {where}", file=sys.stderr, flush=True)
-                    options = wireshark_options(item.get("vtep_ports", ()), machines)
+                    options = wireshark_options(item["vtep_ports"], machines)
                     if options and not args.pod:  # a pod sees no tunnel
                         print(
                             f"Wireshark and tshark decode the tunnels with: {options}",

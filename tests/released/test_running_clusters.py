@@ -84,6 +84,7 @@ def processes_of(status: Any) -> list[int]:
     return [each["pid"] for each in (status["controlplane"], *status["nodes"])]
 
 
+@pytest.mark.expected_traceback("ModuleNotFoundError")
 @pytest.mark.thorough(*BETWEEN)
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, tmp_path: Path) -> None:
@@ -177,6 +178,13 @@ def test_separate_components_are_listed_and_accept_no_other_version(
                     assert "stop each one in its terminal" in new.attempt(command).err
             check_rejected(new, message, plane)
             assert new.attempt("status", "controlplane").code == 1
+
+            # Compose replaces the control plane before the nodes.
+            service = Checkout(THIS, tmp_path)
+            service.env["PODWIRE_COMPOSE_SERVICE"] = "controlplane"
+            with service.running(*plane.split()):
+                wait_for("it is ready", lambda: new.attempt("status", "controlplane").code == 0)
+                check_rejected(new, message, "diagnose")
         with new.running(*plane.split()), new.running(*node.split()):
             wait_for("this version is up", lambda: is_up(new))
             assert new.attempt("status").err == ""

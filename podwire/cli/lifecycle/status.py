@@ -333,14 +333,14 @@ def _external_services(components: Sequence[ComponentStatus], topology: Topology
         each["service"]
         for node in components
         for each in node.get("external_services", ())
-        if each.get("ip") and each.get("is_served")
+        if each.get("ip") and each["is_served"]
     }
     for node in components:
         for each in node.get("external_services", ()):
             ip = each.get("ip") or (node["ip6"] if each.get("version") == 6 else node["ip"])
             at = (each["protocol"], ip, each["port"])
             # A load balancer's traffic enters at its owner; with BGP, at any node that serves it.
-            is_usable = each.get("is_served", True) or each["service"] not in served
+            is_usable = each["is_served"] or each["service"] not in served
             is_entry = owners[ip] == node["name"] if ip in owners else is_usable
             if each["real_port"] and is_entry and at not in balanced:
                 if each.get("ip"):

@@ -17,7 +17,7 @@ def known_packets(count: FaultCount) -> int | None:
     return _unless_unknown(count.packets, count)
 
 
-def _unless_unknown(packets: int, count: FaultCount) -> int | None:
+def _unless_unknown(packets: int | None, count: FaultCount) -> int | None:
     return None if count.silent and not packets else packets
 
 
@@ -32,7 +32,7 @@ def describe_count(count: FaultCount, *, is_active: bool) -> str:
     else:
         amount = f"at least {packets}" if count.silent else str(packets)
     text = f"{verb} {amount} of your packets"
-    if count.silent:
+    if count.silent and count.packets is not None:
         text += f" (no count from {abridged(count.silent, MAX_SHOWN_MACHINES)})"
     return text
 

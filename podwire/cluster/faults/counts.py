@@ -29,11 +29,12 @@ READ_TIMEOUT_S: Final = 1.0
 class FaultCount(NamedTuple):
     """The packets that a link fault has matched: the user's, and the cluster's own.
 
-    The packets of the ``silent`` machines, which have failed or did not respond, may be missing.
+    Both are None if the machines were never asked.  The packets of the ``silent`` machines, which
+    have failed or did not respond, may be missing.
     """
 
-    packets: int
-    cluster_packets: int
+    packets: int | None
+    cluster_packets: int | None
     silent: tuple[str, ...] = ()
 
 

@@ -108,7 +108,7 @@ def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ..
     """Compare as far as is known; a node that never ran left nothing."""
     found = []
     if wanted.families != (4,) and (stored.networks or stored.nodes):
-        # Clusters without a record are older than IPv6.
+        # A cluster that was stored without a record has no IPv6.
         found.append("ipFamily")
     elif stored.networks and wanted.network.name not in stored.networks:
         found.append("network")

@@ -91,7 +91,7 @@ def test_a_node_that_was_made_to_hang_is_not_waited_for(
     serve: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     serve(node_0=None)
-    status = {"nodes": [{"name": "node-0", "fault": "hang"}]}
+    status = {"nodes": [{"name": "node-0", "fault": "hang"}], "clients": [], "routers": []}
     monkeypatch.setattr(pod_namespace, "DIAGNOSE_AFTER_S", 0.01)
     monkeypatch.setattr(pod_namespace, "_status", lambda cluster: status)
     with pytest.raises(PodwireError, match=r"node-0 hangs \(podwire hang\)"):

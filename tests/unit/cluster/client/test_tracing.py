@@ -18,6 +18,8 @@ from podwire.emulator.kube.client.errors import ApiError
 
 NODES = {
     "nodes": [{"name": "node-0", "ip": "172.17.4.101"}],
+    "clients": [],
+    "routers": [],
     "topology": default_topology(load_spec(None)).to_json(),
 }
 SPECS: dict[str, dict[str, Any]] = {

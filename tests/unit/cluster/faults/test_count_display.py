@@ -15,6 +15,7 @@ from podwire.cluster.faults.counts import FaultCount
         (FaultCount(12, 7), "12 of your packets", 12),
         (FaultCount(12, 7, ("a",)), "at least 12 of your packets (no count from a)", 12),
         (FaultCount(0, 7, ("a",)), "an unknown number of your packets (no count from a)", None),
+        (FaultCount(None, None, ("a",)), "an unknown number of your packets", None),
     ],
 )
 def test_text_and_json_agree(count: FaultCount, text: str, packets: int | None) -> None:

@@ -19,7 +19,7 @@ CUT = LinkFault(machines("node-0"))
 
 async def count_with(methods: dict[str, Any], folder: Path, timeout_s: float) -> FaultCount:
     address = str(folder / "n")
-    status: Any = {"nodes": [{"name": "node-0", "control": address}]}
+    status: Any = {"nodes": [{"name": "node-0", "control": address}], "clients": [], "routers": []}
     server = ControlServer(methods, logging.getLogger("node"))
     await server.listen(address, UNIX_SOCKETS)
     ledger = Ledger()

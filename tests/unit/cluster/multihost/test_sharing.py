@@ -102,8 +102,12 @@ async def test_one_change_among_10000_nodes_is_sent_alone(tmp_path: Path) -> Non
 
 
 async def test_an_edit_of_an_outdated_copy_loses_no_fault(tmp_path: Path) -> None:
+    async def clock(call: Call) -> float:
+        return time.monotonic()
+
     _, faults = first_machine(tmp_path)
-    transport, server = InProcess(), ControlServer(faults.handlers, LOG)
+    handlers = {**faults.handlers, SharingMethod.CLOCK: clock}
+    transport, server = InProcess(), ControlServer(handlers, LOG)
     await server.listen("a", transport)
     outdated = MemoryStore(transport)
     outdated.relay = "a"
