@@ -19,6 +19,7 @@ VARIABLE: Final = "PODWIRE_TEST_SKIPS"
 # Patterns of the tests that may skip in CI too, each with its reason.
 EXPECTED: Final = {
     "*::test_a_node_with_a_pod_takes_less_than_8_mb": "Python 3.11 has no immortal objects",
+    "*/test_fast_json.py::*_as_by_orjson": "orjson is not installed with Python 3.15",
 }
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
