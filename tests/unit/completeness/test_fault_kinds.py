@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import inspect
 import itertools
 import json
@@ -23,8 +22,7 @@ from podwire.emulator.net.fault_settings import parse_setting
 from podwire.map.core.actions import machine_actions
 from podwire.map.ui.commands import action_arguments
 from podwire.testing.schedule import read_timetable
-from podwire.testing.search.core.generator import WEIGHTS, Targets, draw_steps, read_kinds
-from podwire.testing.search.replay_file import schedule_text
+from podwire.testing.search.core.generator import Targets, draw_steps, read_kinds
 
 TARGETS = Targets(
     pods=("a", "b", "c"),
@@ -100,17 +98,6 @@ def test_the_search_draws_valid_entries(kind: FaultKind) -> None:
         steps = draw_steps(random.Random(0).random, targets, read_kinds([draw.name]), None)
         entries = read_timetable([step.entry() for step in itertools.islice(steps, 20)])
         assert {entry.kind for entry in entries} == {kind}
-
-
-@pytest.mark.parametrize(
-    ("length_s", "digest"), [(None, "9b41c341a52036fc"), (30, "d1caffbb5529a3e0")]
-)
-def test_seeds_draw_the_schedules_of_earlier_releases(length_s: float | None, digest: str) -> None:
-    names = ("cut", "one_way", "loss", "delay", "crash", "poweroff", "hang", "reset", "dns")
-    assert read_kinds(names) == (*filter(TARGETS.allows, WEIGHTS),), "the default kinds"
-    steps = draw_steps(random.Random(1).random, TARGETS, read_kinds(names), length_s)
-    text = schedule_text([*itertools.islice(steps, 300)])
-    assert hashlib.sha256(text.encode()).hexdigest()[:16] == digest
 
 
 def test_the_map_offers_and_accepts_the_kinds_with_a_label() -> None:

@@ -9,7 +9,7 @@
 - ``shrinker`` simplifies a schedule that fails.
 - ``label_calls`` finds the labels of ``podwire.sometimes`` in source code.
 
-Random numbers come from a function that the caller passes as ``uniform``.  Users keep seeds to
-repeat runs, so the number and the order of its calls are part of the behavior: one more call, or
-two calls that are swapped, give every seed another schedule.
+Random numbers come from a function that the caller passes as ``uniform``.  One more call of it, or
+two calls that are swapped, give every seed another schedule.  That is permitted: a replay file has
+the faults themselves.
 """

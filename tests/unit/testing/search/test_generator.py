@@ -1,7 +1,4 @@
-"""The faults that ``chaos()`` draws.
-
-A seed must give the same schedule in every release, so the order of the draws is a rule too.
-"""
+"""The faults that ``chaos()`` draws."""
 
 from __future__ import annotations
 

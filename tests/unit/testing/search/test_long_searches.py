@@ -89,12 +89,6 @@ def own_seed(choice: Choice) -> int:
     return choice.seed if choice.guidance is None else choice.guidance.seed
 
 
-def test_a_plain_search_keeps_the_runs_of_earlier_releases() -> None:
-    runs = choices(Extent(7, 600))
-    found = [(runs[number].seed, own_seed(runs[number])) for number in (0, 1, 3, 598)]
-    assert found == [(7, 7), (458265007, 458265007), (7, 1198466067), (1897520034, 1223694296)]
-
-
 def test_a_time_budget_only_ends_the_series_of_runs() -> None:
     assert choices(Extent(7, None, budget_s=21)) == choices(Extent(7, 20))
 
