@@ -1,4 +1,9 @@
-"""The logic of the pytest plugin; ``podwire.pytest_plugin`` imports it when a test needs it.
+"""The logic behind the hooks and fixtures of ``podwire.pytest_plugin``.
+
+Every run of pytest loads five modules, which therefore import all others only when a test needs
+them: ``state`` has what the plugin knows about a test and about the run, ``fixture_setup`` and
+``phases`` take part in a test, and ``failure_report`` and ``terminal_summary`` report on it.
+``provided_clusters`` implements the fixtures.
 
 ``marker`` reads a test's settings.  ``virtual`` runs a test in virtual time, with its ``fixtures``
 and a ``reporter``: once, or many times in ``forks``, for a ``fault_search`` or for the

@@ -13,6 +13,7 @@ import pytest
 from podwire.emulator.base.cpython.forked_loop import loop_kept_across_fork
 from podwire.testing.instances.errors import failure_of
 from podwire.testing.labels import LISTENERS, TABLES
+from podwire.testing.plugin.state import state_of
 from podwire.testing.search import lines
 from podwire.testing.search.failure import Failure
 from podwire.testing.search.file_events import FileEvents
@@ -97,6 +98,7 @@ class Attempt:
             effective=(*plan.effective,),
             packets=(*plan.packets,),
             anchored=tuple(plan.anchored or ()),
+            scheduled=(*state_of(test.item).scheduled.items(),),
         )
 
     def _fork_for_each_run(self) -> None:

@@ -11,7 +11,7 @@ import dataclasses
 import threading
 import weakref
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.shown_warnings import show_warning
 from podwire.testing import report
@@ -26,23 +26,13 @@ if TYPE_CHECKING:
     import pytest
 
     from podwire.testing.cluster import Cluster
+    from podwire.testing.plugin.state import RunState
 
 # A test that starts clusters in a loop reports only the last ones that exceptions have stopped.
 MAX_STOPPED: Final = 3
 # The running clusters that one report reads, because each can take seconds.
 MAX_RUNNING: Final = 5
 STOPPED_LOOP: Final = "served code did not run during this test"
-
-
-class Progress(Protocol):
-    """Where the pytest run is."""
-
-    item: pytest.Item | None
-    # The names of the fixtures that are being set up, the innermost last.
-    fixtures: Sequence[str]
-
-    def describes(self, cluster: Cluster) -> bool:
-        """Return whether the current test's virtual time has its own rules for this report."""
 
 
 @dataclasses.dataclass
@@ -58,9 +48,9 @@ class _Running:
 class ClusterWatch:
     """The ``Observer`` of one pytest run."""
 
-    def __init__(self, config: pytest.Config, progress: Progress) -> None:
+    def __init__(self, config: pytest.Config, run: RunState) -> None:
         self._has_logs = bool(config.getoption("--podwire-logs"))
-        self._progress = progress
+        self._run = run
         self._running = weakref.WeakKeyDictionary["Cluster", _Running]()
         self._loop_owners = weakref.WeakKeyDictionary["asyncio.AbstractEventLoop", LoopOwner]()
         # Of the current test: the reports of clusters that have stopped, by name.
@@ -69,15 +59,17 @@ class ClusterWatch:
 
     def on_started(self, cluster: Cluster) -> None:
         """See ``Observer``."""
+        if cluster._chaos.on_schedule is None:  # a test in virtual time may have set its own
+            cluster._chaos.on_schedule = self._run.note_schedule
         if isinstance(cluster._machines, RealTime):
-            self._running[cluster] = _Running(next(reversed(self._progress.fixtures), None))
+            self._running[cluster] = _Running(next(reversed(self._run.fixtures_in_setup), None))
             report.begin_period(cluster)
-        elif not self._progress.describes(cluster):
+        elif not self._has_own_reporter(cluster):
             report.begin_period(cluster, is_virtual=True)
 
     async def on_failure(self, cluster: Cluster) -> None:
         """See ``Observer``."""
-        if self._progress.item is None or self._progress.describes(cluster):
+        if self._run.test is None or self._has_own_reporter(cluster):
             return
         if cluster in self._running or not isinstance(cluster._machines, RealTime):
             sections = await report.sections(cluster, logs=self._has_logs)
@@ -89,8 +81,9 @@ class ClusterWatch:
 
     def remedy_for(self, loop: asyncio.AbstractEventLoop) -> str | None:
         """See ``Observer``."""
-        owner = self._loop_owners.get(loop)
-        return None if owner is None else owner.remedy(self._progress.item)
+        if (owner := self._loop_owners.get(loop)) is None:
+            return None
+        return owner.remedy(None if self._run.test is None else self._run.test.item)
 
     def begin_test(self) -> None:
         """Leave what has happened so far out of the next report."""
@@ -187,6 +180,11 @@ class ClusterWatch:
                 f"A report reads at most {MAX_RUNNING} clusters. It omits {', '.join(unread)}."
             )
         return found
+
+    def _has_own_reporter(self, cluster: Cluster) -> bool:
+        """Return whether the current test's virtual time has its own rules for this report."""
+        virtual = None if self._run.test is None else self._run.test.virtual
+        return virtual is not None and (virtual.is_searched or virtual.cluster is cluster)
 
     def _of(self, item: pytest.Item) -> list[Cluster]:
         """Return the running clusters that a test's fixtures, or no fixture, have started."""

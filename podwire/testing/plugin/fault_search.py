@@ -15,13 +15,14 @@ from podwire.testing.plugin.fixture_labels import labels_of
 from podwire.testing.plugin.forks import NO_REPLAY, forks_of, prepare
 from podwire.testing.plugin.found_failure import FoundFailure, show_now
 from podwire.testing.plugin.regression import replay_files
-from podwire.testing.plugin.replay import files_of_marker, plan_of, replay_of
+from podwire.testing.plugin.replay import files_of_marker, plan_of, replay_of, report_scheduled
 from podwire.testing.plugin.search_options import (
     from_controller,
     guiding_paths,
     options_of,
 )
 from podwire.testing.plugin.spreading import id_of_test, part_of
+from podwire.testing.plugin.terminal_summary import SEARCH_PROPERTY
 from podwire.testing.search.core import coverage
 from podwire.testing.search.core.label_calls import SearchedTest
 from podwire.testing.search.core.shards import Shard
@@ -143,11 +144,13 @@ def search(
     if result.run is None and runs["skipped"] and not runs["passed"]:
         recorder.publish("skipped")
         pytest.skip(f"every run with faults was skipped: {result.summary}")
+    if result.run is None:
+        report_scheduled(item, tally.scheduled.items(), 1 + runs["passed"])
     lines = [result.summary]
     # The summary of a long search has the coverage of all its workers together.
     if result.run is None and not long_searches.is_summarized(item.config):
         lines += coverage.lines_of(tally.coverage, tally.traffic)
-    item.user_properties.append(("podwire_explore", "\n  ".join(lines)))
+    item.user_properties.append((SEARCH_PROPERTY, "\n  ".join(lines)))
     recorder.publish("passed", failure="" if result.run is None else result.summary)
     return result
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from podwire.cluster.multihost.link.protocol import version as podwire_version
 from podwire.emulator.base.files.output_file import names_descriptor, write_output_file
+from podwire.emulator.base.version import VERSION
 from podwire.testing.patches.installer import assign
 from podwire.testing.plugin import spreading
 from podwire.testing.plugin.search_options import (
@@ -179,7 +179,7 @@ class _Collector:
         shard = self._options.shard
         document = {
             "version": summary.VERSION,
-            "podwire": podwire_version(),
+            "podwire": VERSION,
             "exit_code": self._exit_code,
             "shard": None if shard is None else str(shard),
             "time_budget_seconds": self._options.budget_s,

@@ -21,6 +21,7 @@ from podwire.emulator.base.clock import unfrozen_s
 from podwire.testing.instances.errors import COLLECTORS, ServedError, failure_of, is_users
 from podwire.testing.labels import TABLES
 from podwire.testing.patches.installer import assign
+from podwire.testing.plugin.state import state_of
 from podwire.testing.search.failure import Failure
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.realtime.reaper import CANCEL, EXPIRE, Phase, remaining_output
@@ -52,6 +53,7 @@ class RealRun:
         self._began_at = unfrozen_s()
         self._labels: dict[str, bool] = {}
         self._errors: list[ServedError] = []
+        self._scheduled = state_of(item).scheduled  # the teardown releases the test's state
         self._interruption = _Interruption(run.limit_s)
         # The first error, and pytest's report of it.
         self._error: BaseException | None = None
@@ -133,6 +135,7 @@ class RealRun:
             scopes=(*plan.scopes,),
             effective=(*plan.effective,),
             packets=(*plan.packets,),
+            scheduled=(*self._scheduled.items(),),
         )
         if error is None:
             return outcome

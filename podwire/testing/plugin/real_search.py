@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import pytest
 
 from podwire import features
-from podwire.cluster.multihost.link.protocol import version as podwire_version
+from podwire.emulator.base.version import VERSION
 from podwire.testing.backends.leftovers import remove_leftovers
 from podwire.testing.instances.errors import warn
 from podwire.testing.patches.installer import assign
@@ -23,15 +23,17 @@ from podwire.testing.plugin.fixtures import check_scopes
 from podwire.testing.plugin.forks import workers_on_host
 from podwire.testing.plugin.found_failure import FoundFailure
 from podwire.testing.plugin.marker import WHERE
-from podwire.testing.plugin.real_run import RealRun, is_shared_loop
+from podwire.testing.plugin.real_run import RealRun, forget_shared_loops, is_shared_loop
 from podwire.testing.plugin.replay import (
     check_blocks,
     files_of_marker,
     plan_after,
     replay_of,
     report_pass,
+    report_scheduled,
 )
 from podwire.testing.plugin.spreading import part_of
+from podwire.testing.plugin.state import run_state
 from podwire.testing.search import verdicts
 from podwire.testing.search.mode import Mode
 from podwire.testing.search.plan import ChaosPlan
@@ -47,9 +49,6 @@ from podwire.testing.search.reproduction import run_of
 from podwire.testing.search.workers import Died
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
-
     from podwire.testing.plugin.marker import Settings
     from podwire.testing.plugin.replay import ReplayFile
     from podwire.testing.search.failure import Failure
@@ -69,15 +68,9 @@ REPLAY_ONLY: Final = (
 class RealTest:
     """A test in real time that runs many times."""
 
-    def __init__(
-        self,
-        item: pytest.Function,
-        settings: Settings,
-        detached: Callable[[], AbstractContextManager[None]],
-    ) -> None:
-        """Each run takes place in a ``detached`` block, which sets the plugin's state aside."""
+    def __init__(self, item: pytest.Function, settings: Settings) -> None:
         features.load("diagnosis", "reports", "yaml")  # for all forks
-        self._item, self._settings, self._detached = item, settings, detached
+        self._item, self._settings = item, settings
         # Only in a fork: the run that it executes.
         self.run: RealRun | None = None
         # What ``replay.add_section`` reports about a failure.
@@ -112,10 +105,14 @@ class RealTest:
                 self._item._request.getfixturevalue(name)
 
     def _execute(self, run: Run, sandbox: Sandbox) -> None:
+        """Execute a run in a fork, which leaves the loops and clusters of pytest alone."""
         self.release()
         self.run = RealRun(self._item, run, sandbox)
-        with self._detached():
-            self.run.execute()
+        state = run_state(self._item.config)
+        forget_shared_loops(state.wider_fixtures)
+        state.forget_clusters()
+        self.run.execute()
+        state.close()
 
     def _call(self) -> None:
         """Replay the file of the command line, or else the marker's files and then search."""
@@ -179,13 +176,15 @@ class RealTest:
         if shown is not None:
             assert shown.error is not None
             self.replayed = file
-            verdict = verdicts.failed(file.name, file.replay, shown.error, (), podwire_version())
+            verdict = verdicts.failed(file.name, file.replay, shown.error, (), VERSION)
             self._fail(f"{verdict}\n{verdicts.frequency(rate)}", run, shown)
         if rate.passed and all(outcome.is_skipped for outcome in rate.passed):
             pytest.skip(rate.passed[0].traceback)
         if rate.passed:
             check_blocks(file, max(len(outcome.scopes) for outcome in rate.passed))
         report_pass(self._item, file, rate.total, [*rate.remarks(), verdicts.BY_CHANCE])
+        if rate.passed:
+            report_scheduled(self._item, rate.passed[0].scheduled, len(rate.passed))
 
     def _fail(self, summary: str, run: Run, outcome: Outcome) -> NoReturn:
         """End the test as a fork has ended."""

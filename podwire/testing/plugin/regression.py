@@ -12,19 +12,19 @@ failure of theirs is reported, a control run shows that the test can pass a seco
 from __future__ import annotations
 
 import contextlib
-import os
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from podwire.cluster.multihost.link.protocol import version as podwire_version
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.version import VERSION
 from podwire.testing.plugin.forks import NO_REPLAY, forks_of, prepare
 from podwire.testing.plugin.replay import (
     ReplayFile,
     check_blocks,
     report_pass,
+    report_scheduled,
 )
+from podwire.testing.plugin.state import state_of
 from podwire.testing.search import verdicts
 from podwire.testing.search.core.generator import DISRUPTIONS
 from podwire.testing.search.core.guide import Choice
@@ -32,7 +32,7 @@ from podwire.testing.search.core.neighbors import forbidden
 from podwire.testing.search.core.scope import Arguments
 from podwire.testing.search.explorer import FIRST_LIMIT_S
 from podwire.testing.search.failure import Failure
-from podwire.testing.search.replay_file import read_replay
+from podwire.testing.search.replay_file import read_if_replay
 from podwire.testing.search.reproduction import reproduce, run_of, with_anchors
 from podwire.testing.search.runs import Outcome, Run
 from podwire.testing.search.snapshots import DirectorySnapshot
@@ -106,10 +106,9 @@ def _reproduce(
         return found
 
 
-def scheduled_file(source: str) -> ReplayFile | None:
-    """Return the replay file that an argument of ``schedule()`` names, if it is one."""
-    replay = _read_if_replay(source)
-    return None if replay is None else ReplayFile(source, replay, is_scheduled=True)
+def scheduled_file(path: str, replay: Replay) -> ReplayFile:
+    """Return a file that the test has passed to ``schedule()``."""
+    return ReplayFile(path, replay, is_scheduled=True)
 
 
 def record_scheduled_failure(test: VirtualTest, file: ReplayFile, error: BaseException) -> None:
@@ -124,7 +123,7 @@ def check_scheduled(
     __tracebackhide__ = True
     if len(files) > 1 or test.plan.measured_s:
         remark = f"the test has other blocks of faults; for nearby runs, {USE_THE_MARKER}"
-        report_pass(test.item, files[0], 1, [remark])
+        report_scheduled(test.item, state_of(test.item).scheduled.items(), 1, remark)
         return
     # The teardown of a fixture may expect the files that the test has written.
     results = [*map(DirectorySnapshot, snapshots)]
@@ -171,7 +170,7 @@ def _as_chaos(test: VirtualTest, file: ReplayFile) -> Generator[None]:
     arguments = file.replay.chaos or _guessed_arguments(file.replay)
 
     def replace(source: str) -> AbstractAsyncContextManager[Any] | None:
-        if test.cluster is None or _read_if_replay(source) is None:
+        if test.cluster is None or read_if_replay(source) is None:
             return None
         return test.cluster.chaos(**arguments._asdict())
 
@@ -235,8 +234,7 @@ def _record_failure(
     test: VirtualTest, file: ReplayFile, failure: Failure, differences: Sequence[str]
 ) -> None:
     test.replayed = file._replace(is_exact=not differences)
-    version = podwire_version()
-    test.summary = verdicts.failed(file.name, file.replay, failure, differences, version)
+    test.summary = verdicts.failed(file.name, file.replay, failure, differences, VERSION)
     if not file.is_scheduled:
         for remark in verdicts.not_permitted(forbidden(test.plan.injected, test.plan.scopes)):
             test.summary += f"\nThis may be a false alarm: {remark}."
@@ -251,14 +249,3 @@ def _describe(outcome: Outcome | Died) -> str:
     if isinstance(outcome, Died):
         return "ends abnormally"
     return "is skipped" if outcome.is_skipped else f"raises {outcome.error}"
-
-
-def _read_if_replay(source: str) -> Replay | None:
-    """Return the contents of a replay file; None for the text or the file of a plain schedule."""
-    if not os.path.isfile(source):
-        return None
-    try:
-        replay = read_replay(source)
-    except UsageError:  # ``schedule()`` also accepts a mapping with nothing but ``faults``
-        return None
-    return None if replay.seed is None or replay.test is None else replay

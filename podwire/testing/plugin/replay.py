@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import pytest
 
-from podwire.cluster.multihost.link.protocol import version as podwire_version
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.base.version import VERSION
 from podwire.testing.plugin.marker import WHERE
 from podwire.testing.plugin.spreading import id_of_test
+from podwire.testing.plugin.terminal_summary import REPLAY_PROPERTY
 from podwire.testing.search import verdicts
 from podwire.testing.search.failure import Failure
 from podwire.testing.search.plan import ChaosPlan
@@ -26,7 +27,7 @@ from podwire.testing.search.replay_file import Replay, read_replay, schedule_tex
 from podwire.testing.simulation.simulation import default_jitter_us
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from podwire.testing.cluster import Cluster
     from podwire.testing.plugin.marker import Settings
@@ -35,8 +36,6 @@ if TYPE_CHECKING:
 
 OPTION: Final = "--podwire-replay"
 FOLDER: Final = ".podwire-replays"
-# The name under which a test's report has the results of its replays.
-PROPERTY: Final = "podwire_replay"
 # The attribute of an item that has the path of the file which its search has already written.
 SAVED_PATH: Final = "podwire_saved_path"
 MAX_NAME: Final = 80
@@ -44,6 +43,10 @@ MAX_SHOWN_FAULTS: Final = 50
 RAN_ONCE: Final = (
     "nearby runs need virtual time, without @given; in real time, a replay is repeated if the "
     "marker has explore or replay, unless an option such as --pdb is given"
+)
+ONLY_FAULTS: Final = (
+    "schedule() tries the file's seed and nearby runs only for podwire_cluster in virtual time, "
+    "without @given, explore or replay"
 )
 
 
@@ -155,10 +158,7 @@ def plan_of(replay: Replay | None, settings: Settings) -> ChaosPlan:
         steps = None if replay is None else replay.steps
         return ChaosPlan(settings.seed, steps, jitter_us=default_jitter_us(settings.seed))
     return ChaosPlan(
-        replay.seed,
-        replay.steps,
-        jitter_us=replay.jitter_us,
-        setup_seed=replay.setup_seed,
+        replay.seed, replay.steps, jitter_us=replay.jitter_us, setup_seed=replay.setup_seed
     )
 
 
@@ -181,8 +181,7 @@ def check_used(item: pytest.Item, cluster: Cluster | None) -> None:
     file = replay_of(item.config)
     assert file is not None
     check_blocks(file, 0 if cluster is None else len(cluster._chaos.measured_s))
-    is_reported = any(name == PROPERTY for name, _ in item.user_properties)
-    if file.replay.seed is not None and not is_reported:
+    if file.replay.seed is not None and not _is_reported(item, file.name):
         report_pass(item, file, 1, [RAN_ONCE])
 
 
@@ -198,8 +197,22 @@ def check_blocks(file: ReplayFile, entered: int) -> None:
 
 def report_pass(item: pytest.Item, file: ReplayFile, runs: int, remarks: Sequence[str]) -> None:
     """Add to pytest's summary that the file's failure was not reproduced."""
-    text = verdicts.not_reproduced(file.name, file.replay, runs, podwire_version(), remarks=remarks)
-    item.user_properties.append((PROPERTY, text))
+    text = verdicts.not_reproduced(file.name, file.replay, runs, VERSION, remarks=remarks)
+    item.user_properties.append((REPLAY_PROPERTY, text))
+
+
+def report_scheduled(
+    item: pytest.Item, files: Iterable[tuple[str, Replay]], runs: int, remark: str = ONLY_FAULTS
+) -> None:
+    """Report the files that a passed test has given to ``schedule()``, unless that has happened."""
+    for path, replay in files:
+        if not _is_reported(item, path):
+            report_pass(item, ReplayFile(path, replay, is_scheduled=True), runs, [remark])
+
+
+def _is_reported(item: pytest.Item, path: str) -> bool:
+    texts = (str(text) for name, text in item.user_properties if name == REPLAY_PROPERTY)
+    return any(text.startswith(f"{path}: ") for text in texts)
 
 
 def add_section(
@@ -224,7 +237,7 @@ def add_section(
     file = file or replay_of(item.config)
     if not summary and failure is not None and file is not None and file.replay.seed is not None:
         # The test ran in real time.
-        summary = verdicts.failed(file.name, file.replay, failure, (), podwire_version())
+        summary = verdicts.failed(file.name, file.replay, failure, (), VERSION)
 
     try:
         text = _section(item, report, replay_of_run(item, plan, test, failure), file)
@@ -259,7 +272,7 @@ def replay_of_run(
         setup_seed=plan.setup_seed,
         jitter_us=plan.jitter_us,
         start_date=None if test is None else test.start_date,
-        podwire=podwire_version(),
+        podwire=VERSION,
         failure=failure,
         chaos=plan.scopes[block].arguments if block < len(plan.scopes) else None,
         pod_nodes=tuple(sorted(pod_nodes)),

@@ -8,6 +8,7 @@ import pytest
 
 from podwire import features
 from podwire.testing.plugin.own_files import is_small, own_directories
+from podwire.testing.plugin.state import state_of
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.snapshots import DirectorySnapshot
 from podwire.testing.simulation.simulation import default_jitter_us
@@ -36,12 +37,14 @@ def _run_with_schedules(test: VirtualTest) -> None:
     """Run a test once and, if it passes a replay file to ``schedule()``, try the file's runs."""
     __tracebackhide__ = True
     snapshots = {root: DirectorySnapshot(root) for root in own_directories(test) if is_small(root)}
+    state = state_of(test.item)
+    # One for each call.  Two are enough to know that there are several.
     files: list[ReplayFile] = []
 
     def note_file(source: str) -> None:
-        # Two are enough to know that there are several.
-        if len(files) < 2 and (file := regression.scheduled_file(source)) is not None:
-            files.append(file)
+        state.note_schedule(source)
+        if len(files) < 2 and source in state.scheduled:
+            files.append(regression.scheduled_file(source, state.scheduled[source]))
 
     test.on_schedule = note_file
     seed = test.settings.seed

@@ -19,6 +19,7 @@ from podwire.testing.plugin.fixtures import DeferredFixtures, check_scopes
 from podwire.testing.plugin.marker import WHERE
 from podwire.testing.plugin.reporter import Reporter
 from podwire.testing.plugin.single_run import run_or_search
+from podwire.testing.plugin.state import state_of
 from podwire.testing.real_date_warning import watch_date_today
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.runs import ending_within
@@ -54,12 +55,13 @@ class VirtualTest:
         self.limit_s: int | None = settings.options.get("time_limit")
         self.summary = ""
         self.plan = ChaosPlan()
-        # A replay file can replace the marker's seed and start date, and the behavior.
+        # A replay file can replace the marker's seed and start date.
         self.cluster_seed = settings.seed
         self.start_date: str | None = settings.options.get("start_date")
         # Whether runs start as those of a search do, and fail with the errors of served code.
         self.is_searched = settings.is_repeated
-        self.on_schedule: ScheduleHook | None = None
+        # Receives the arguments of ``schedule()``.
+        self.on_schedule: ScheduleHook = state_of(item).note_schedule
         # For the report: the file that a failed run belongs to, and a failure that only a fork had.
         self.replayed: ReplayFile | None = None
         self.failure: Failure | None = None

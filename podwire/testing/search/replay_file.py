@@ -3,7 +3,7 @@
 The file is YAML::
 
     version: 10
-    podwire: "0.6.0"
+    podwire: "0.8.0"
     test: "test_shop.py::test_payment"
     seed: 1866238003
     failure:
@@ -20,17 +20,17 @@ The file is YAML::
     - {fault: 1, pod: shop, file: shop.py, function: pay, code: "await charge()", hit: 2,
        offset_us: 1}
 
-All earlier versions are still read.  Version 1 was a schedule with all other values in comments.
-Version 2 had neither ``setup_seed`` nor ``jitter_us``, whose absence has the meaning of that
-version.  Version 3 lacked ``podwire``, ``failure``, ``chaos``, ``pod_nodes`` and ``anchors``,
-which are then unknown.  Version 4 lacked ``start_date``.  Each version from 5 on has added a field
-of ``Behavior``, which is true by default, and false in all earlier versions, whose runs thus keep
-their results.
+Users keep these files, so all stored formats are read, and one emulator replays them.  Format 1 is
+a schedule with all other values in comments.  Format 2 has neither ``setup_seed`` nor
+``jitter_us``, so its run has one seed and no random delays.  Format 3 lacks ``podwire``,
+``failure``, ``chaos``, ``pod_nodes`` and ``anchors``, which are then unknown.  Format 4 lacks
+``start_date``.  Formats 5 to 10 differ only in the fields of ``_RETIRED``.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -54,7 +54,7 @@ from podwire.testing.search.failure import Failure
 from podwire.testing.start_date import normalized_date
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 VERSION: Final = 10
 # The fields that have a single value, with their types.
@@ -81,10 +81,15 @@ _ANCHOR_FIELDS: Final = {
     "offset_us": int,
 }
 _TYPE_NAMES: Final = {str: "a quoted name", int: "an integer", bool: "true or false"}
-# Formats 5 to 10 have these fields, which no longer have an effect.
+# Stored files of formats 5 to 10 may have these fields.  They have no effect, and are not written.
 _RETIRED: Final = (
-    *("callback_jitter", "portable_order", "linux_sockets", "exact_faults"),
-    *("detects_interfaces", "complete_detours", "checks_loopback_source"),
+    "callback_jitter",
+    "portable_order",
+    "linux_sockets",
+    "exact_faults",
+    "detects_interfaces",
+    "complete_detours",
+    "checks_loopback_source",
 )
 MAX_JITTER_US: Final = 1_000_000
 _REQUIRED: Final = ("version", "seed", "faults")
@@ -208,6 +213,17 @@ def read_replay(path: str) -> Replay:
     )
 
 
+def read_if_replay(source: str) -> Replay | None:
+    """Return the contents of a replay file; None for the text or the file of a plain schedule."""
+    if not os.path.isfile(source):
+        return None
+    try:
+        replay = read_replay(source)
+    except UsageError:  # ``schedule()`` also accepts a mapping with nothing but ``faults``
+        return None
+    return None if replay.seed is None or replay.test is None else replay
+
+
 def _documents(text: str) -> list[Any]:
     """Return the YAML documents of a text that are not empty."""
     return [document for document in load_yaml(text) if document is not None]
@@ -220,7 +236,8 @@ def _check_keys(fields: dict[str, Any]) -> None:
             f"version: expected {VERSION}, got {fields['version']!r}; upgrade Podwire if a newer "
             "release wrote the file"
         )
-    _check_known(fields, ("version", *_FIELDS, *_RETIRED, *_MAPPINGS, "faults", "anchors"))
+    in_use = [name for name in fields if name not in _RETIRED]
+    _check_known(in_use, ("version", *_FIELDS, *_MAPPINGS, "faults", "anchors"))
     for name in _REQUIRED:
         if name not in fields:
             raise UsageError(f"the field {name!r} is missing")
@@ -245,7 +262,7 @@ def _check_types(fields: dict[str, Any], types: Mapping[str, type], prefix: str 
             raise UsageError(f"{prefix}{name}: expected {expected}, got {fields[name]!r}")
 
 
-def _check_known(fields: dict[str, Any], known: Collection[str], prefix: str = "") -> None:
+def _check_known(fields: Iterable[str], known: Collection[str], prefix: str = "") -> None:
     for name in fields:
         if name not in known:
             raise UsageError(f"{prefix}unknown field {name!r} (available: {', '.join(known)})")

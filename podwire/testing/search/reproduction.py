@@ -43,12 +43,7 @@ def run_of(replay: Replay, limit_s: int | None) -> Run:
     """Return the run that a replay file records."""
     assert replay.seed is not None
     choice = Choice(replay.seed, replay.jitter_us, replay.steps)
-    return Run(
-        choice,
-        limit_s,
-        lengths_s=None,
-        setup_seed=replay.setup_seed,
-    )
+    return Run(choice, limit_s, lengths_s=None, setup_seed=replay.setup_seed)
 
 
 def reproduce(

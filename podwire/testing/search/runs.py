@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.testing.search.core.steps import Step
     from podwire.testing.search.failure import Failure
     from podwire.testing.search.plan import ChaosPlan
+    from podwire.testing.search.replay_file import Replay
 
 # Cleanup that waits forever, or code that ignores the cancellation, is cancelled again.
 CANCEL_AGAIN_S: Final = 400.0
@@ -97,6 +98,8 @@ class Outcome(NamedTuple):
     packets: tuple[tuple[Step, int | None], ...] = ()
     # The run's faults with their anchors, if it was asked for these.
     anchored: tuple[Step, ...] = ()
+    # The path and the contents of each replay file that the test passed to ``schedule()``.
+    scheduled: tuple[tuple[str, Replay], ...] = ()
     # Only in real time: pytest's serialized report of a failure, whether the run lacked CPU time,
     # and the highest number of runs that accompanied it.
     report: dict[str, Any] | None = None

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.testing.search.core.label_calls import SearchedTest
     from podwire.testing.search.core.reactor import CodeLocation
+    from podwire.testing.search.replay_file import Replay
     from podwire.testing.search.runs import Outcome
 
 # Of all runs together; further labels are not counted.
@@ -57,6 +58,8 @@ class Tally:
         self._labels: Counter[str] = Counter()
         # The first description of each distinct error in served code, by its place.
         self.errors: dict[str, str] = {}
+        # The replay files that the test has passed to ``schedule()``, by their paths.
+        self.scheduled: dict[str, Replay] = {}
 
     def add(self, where: str, outcome: Outcome) -> None:
         """Count a run that did not fail; ``where`` names it in the descriptions of errors."""
@@ -69,6 +72,7 @@ class Tally:
             self.traffic = traffic.merged([self.traffic, traffic.of_run(outcome.packets)])
         if self._calm is None:
             self._calm = outcome
+        self.scheduled.update(outcome.scheduled)
         self._count_reached(outcome)
         if len(self.errors) < MAX_ERRORS:
             for place, description in outcome.served_errors:

@@ -28,20 +28,20 @@ def failed(
     version: str,
 ) -> str:
     """Report a failed run of a file; a nearby run has ``differences`` from the file's."""
+    origin = _origin(replay, version)
     if replay.failure is None:
         lines = [f"{name} still fails: {failure}. The file does not record its original failure."]
     elif replay.failure.matches(failure):
         lines = [f"{name} still fails: {failure}."]
     else:
         lines = [
-            f"{name} has a different failure than the recorded one.",
+            f"{name} has a different failure than the recorded one{origin}.",
             f"Recorded: {_with_code(replay.failure)}",
             f"Now:      {_with_code(failure)}",
         ]
     if differences:
         lines.append(
-            f"The file's exact run passed{_origin(replay, version)}. This nearby run has "
-            f"{'; '.join(differences)}."
+            f"The file's exact run passed{origin}. This nearby run has {'; '.join(differences)}."
         )
     return "\n".join(lines)
 
@@ -86,8 +86,9 @@ def _with_code(failure: Failure) -> str:
 
 
 def _origin(replay: Replay, version: str) -> str:
+    """Name the release that has stored a file, unless it is the running one."""
     if replay.podwire is None:
-        return " (an earlier release of Podwire wrote the file)"
+        return " (the file does not record which release of Podwire wrote it)"
     if replay.podwire != version:
         return f" (Podwire {replay.podwire} wrote the file, and this is {version})"
     return ""

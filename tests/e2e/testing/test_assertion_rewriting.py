@@ -72,7 +72,9 @@ def test_the_plugin_imports_almost_nothing_and_only_the_users_files_are_rewritte
     tmp_path: Path,
 ) -> None:
     names = ("assertion_rewriting", "exports", "pytest_options", "pytest_plugin")
-    modules = [f"podwire.{name}" for name in names]
+    hooks = ("failure_report", "fixture_setup", "phases", "state", "terminal_summary")
+    modules = [f"podwire.{name}" for name in (*names, "testing", "testing.plugin")]
+    modules += [f"podwire.testing.plugin.{name}" for name in hooks]
     assert f"imported: {modules}," in run(tmp_path, MAIN, "-pno:xdist")
 
 
