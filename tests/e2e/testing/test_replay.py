@@ -130,10 +130,6 @@ EDITED = """
     import pytest
 
     async def scenario(cluster, block):
-        assert not asyncio.get_running_loop().portable_order  # the files are older
-        assert not asyncio.get_running_loop().linux_sockets
-        assert not asyncio.get_running_loop().behavior.exact_faults
-        assert not cluster._chaos.behavior.exact_faults
         writes = []
 
         async def main():
@@ -156,8 +152,9 @@ EDITED = """
         await scenario(podwire_cluster, podwire_cluster.chaos())
 """
 AIMED = """\
-version: 4
+version: 8
 seed: 0
+exact_faults: false
 faults:
 - {at: 10ms, for: 10ms, crash: w}
 anchors:
@@ -192,9 +189,7 @@ def test_a_fault_follows_its_line_after_an_edit(tmp_path: Path) -> None:
     assert "does not replay" not in out
     (saved,) = (tmp_path / ".podwire-replays").glob("*.yaml")
     assert re.search(r'pod: "w", .*function: "main", .*index.*, hit: 2,', saved.read_text())
-    assert "portable_order: false" in saved.read_text()
-    assert "linux_sockets: false" in saved.read_text()
-    assert "exact_faults: false" in saved.read_text()
+    assert "exact_faults" not in saved.read_text()
     assert "did not enter" in report_of("test_missing_block", out)
     assert "still fails" not in report_of("test_missing_block", out)
 
@@ -238,26 +233,92 @@ def test_a_search_records_a_failure_that_is_recognized_after_edits(tmp_path: Pat
     assert "in check was not reproduced in 25 runs\n" in out
 
 
-# The ping times out only if both directions get the delay.
-SLOW_NODE = """
-    import pytest
+# Each test runs a file of its own, and none has that file's failure.
+WAYS = """
+    import asyncio
+    import podwire, pytest
 
-    @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
-    async def test_timeout(podwire_cluster):
-        ping = ("node-0", "ping", "-c", "1", "-W", "1", "node-1")
-        await podwire_cluster.exec(*ping, check=True)
-        async with podwire_cluster.chaos(targets=["node-1"]):
-            async with podwire_cluster.slow("node-1", delay=0.7):
-                await podwire_cluster.exec(*ping, check=True)
+    pytestmark = pytest.mark.podwire(time=TIME, nodes=1, dns=False)
+
+    async def wait_in(block):
+        async with block:
+            await asyncio.sleep(0.01)
+
+    async def test_option(podwire_cluster):
+        await wait_in(podwire_cluster.chaos(targets=["node-0"]))
+
+    @pytest.mark.podwire(replay="marker.yaml")
+    async def test_marker(podwire_cluster):
+        await wait_in(podwire_cluster.chaos(targets=["node-0"]))
+
+    async def test_schedule(podwire_cluster):
+        await wait_in(podwire_cluster.schedule("schedule.yaml"))
+
+    async def test_second_schedule(podwire_cluster):
+        await wait_in(podwire_cluster.schedule("schedule.yaml"))
+        await wait_in(podwire_cluster.schedule("second_schedule.yaml"))
+
+    @pytest.mark.podwire(explore=1)
+    async def test_searched_schedule(podwire_cluster):
+        await wait_in(podwire_cluster.schedule("searched_schedule.yaml"))
+
+    @pytest.mark.podwire(replay="marker.yaml")
+    async def test_replayed_schedule(podwire_cluster):
+        await wait_in(podwire_cluster.chaos(targets=["node-0"]))
+        await wait_in(podwire_cluster.schedule("replayed_schedule.yaml"))
+
+    @pytest.mark.podwire(replay=["before_an_error.yaml", "second_block.yaml"])
+    async def test_before_an_error(podwire_cluster):
+        await wait_in(podwire_cluster.chaos(targets=["node-0"]))
+
+    def test_own_cluster():
+        async def main():
+            async with podwire.Cluster(time=TIME, nodes=1, dns=False) as cluster:
+                await wait_in(cluster.schedule("own_cluster.yaml"))
+
+        podwire.run(main, time=TIME)
+"""
+# In real time, each run in a fork starts a cluster, so those tests are slow.
+IN_ONE_PROCESS = ("schedule", "second_schedule", "own_cluster")
+IN_FORKS = ("marker", "searched_schedule", "replayed_schedule", "before_an_error")
+OF_ANOTHER_RELEASE = """\
+version: 7
+podwire: "0.6.0"
+test: test_ways.py::test_option
+seed: 0
+faults: []
 """
 
 
-@pytest.mark.parametrize(("version", "result"), [(7, "1 failed"), (8, "1 passed")])
-def test_an_older_file_keeps_the_doubled_delay_of_a_slow_node(
-    tmp_path: Path, version: int, result: str
+def run_ways(folder: Path, time: str, *options: str) -> str:
+    """Run the tests of ``WAYS``, and return the section of pytest's summary on replays."""
+    files = {f"{way}.yaml": OF_ANOTHER_RELEASE for way in ("option", *IN_ONE_PROCESS, *IN_FORKS)}
+    files["second_block.yaml"] = "{version: 7, seed: 0, faults: [{block: 2, cut: node-0}]}"
+    files |= {"test_ways.py": WAYS.replace("TIME", repr(time)), "conftest.py": FEW_NEIGHBORS}
+    _, out = run_pytest(folder, files, *options)
+    assert "= podwire: replay =" in out, out
+    return out.partition("= podwire: replay =")[2]
+
+
+def times_named(way: str, summary: str) -> int:
+    return len(re.findall(rf"test_{way}: {way}.yaml: .* \(Podwire 0\.6\.0 wrote the file", summary))
+
+
+@pytest.mark.parametrize(
+    ("time", "ways"),
+    [("virtual", IN_ONE_PROCESS + IN_FORKS), ("real", IN_ONE_PROCESS), ("real", IN_FORKS)],
+    ids=["virtual", "real", "real-in-forks"],
+)
+@pytest.mark.thorough("real-in-forks")
+def test_the_summary_names_the_release_of_a_file_that_is_not_reproduced(
+    tmp_path: Path, time: str, ways: tuple[str, ...]
 ) -> None:
-    replay = f"{{version: {version}, test: 'test_slow.py::test_timeout', seed: 0, faults: []}}"
-    files = {"test_slow.py": SLOW_NODE, "slow.yaml": replay}
-    _, out = run_pytest(tmp_path, files, "-q", "--podwire-replay=slow.yaml")
-    assert result in out, out
-    assert version == 8 or "100% packet loss" in out, out
+    tests = [f"test_ways.py::test_{way}" for way in ways]
+    summary = run_ways(tmp_path, time, "-p", "xdist", "-n1", *tests)
+    assert {way: times_named(way, summary) for way in ways} == dict.fromkeys(ways, 1), summary
+
+
+@pytest.mark.parametrize("time", ["virtual", "real"])
+def test_the_summary_names_the_release_of_the_file_of_the_option(tmp_path: Path, time: str) -> None:
+    summary = run_ways(tmp_path, time, "--podwire-replay=option.yaml")
+    assert times_named("option", summary) == 1, summary

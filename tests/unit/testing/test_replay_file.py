@@ -13,7 +13,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire import UsageError
-from podwire.emulator.base.behavior import CURRENT, Behavior, behavior_of_format
 from podwire.testing.schedule import read_timetable
 from podwire.testing.search.core.scope import Arguments
 from podwire.testing.search.core.steps import SECOND, Step
@@ -40,7 +39,6 @@ REPLAYS = st.builds(
     *[st.none()] * 5,
     st.just(()),
     st.none(),
-    st.just(behavior_of_format(1)),
 )
 # With characters that YAML treats as line breaks, or does not permit.
 TEXTS = st.text("a :#'\"\\\t\n\x00\x7f\x85\u2028\ufeffü😀", min_size=1)
@@ -49,14 +47,13 @@ ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig", "utf-16"])
 
 def version_1(replay: Replay) -> str:
     fields = {name: value for name, value in replay._asdict().items() if value is not None}
-    del fields["steps"], fields["pod_nodes"], fields["behavior"]
+    del fields["steps"], fields["pod_nodes"]
     comments = "".join(f"# {name}: {json.dumps(value)}\n" for name, value in fields.items())
     return comments + schedule_text(replay.steps)
 
 
 def older(replay: Replay, version: int) -> str:
-    text = replay._replace(behavior=CURRENT).text()
-    return text.replace("version: 10", f"version: {version}", 1)
+    return replay.text().replace("version: 10", f"version: {version}", 1)
 
 
 def reformatted(replay: Replay) -> str:
@@ -78,7 +75,7 @@ def test_an_edited_file_names_the_same_run(tmp_path_factory, replay, write, seed
 
 
 @given(REPLAYS, st.none() | SEEDS, st.none() | st.integers(0, 300))
-def test_versions_2_to_4_keep_their_timing(tmp_path_factory, replay, setup_seed, jitter_us) -> None:
+def test_versions_2_to_4_keep_their_seeds(tmp_path_factory, replay, setup_seed, jitter_us) -> None:
     file = tmp_path_factory.getbasetemp() / "versions.yaml"
     file.write_text(older(replay, 2))
     assert read_replay(str(file)) == replay
@@ -88,47 +85,30 @@ def test_versions_2_to_4_keep_their_timing(tmp_path_factory, replay, setup_seed,
         assert read_replay(str(file)) == newer
 
 
+@pytest.mark.parametrize("value", ["true", "false"])
 @pytest.mark.parametrize(
-    ("version", "switches"),
+    ("version", "field"),
     [
-        *[(version, []) for version in (1, 2, 3, 4)],
-        (5, ["callback_jitter"]),
-        (6, ["callback_jitter", "portable_order"]),
-        (7, ["callback_jitter", "portable_order", "linux_sockets"]),
-        (
-            8,
-            [
-                "callback_jitter",
-                "portable_order",
-                "linux_sockets",
-                "exact_faults",
-                "detects_interfaces",
-            ],
-        ),
-        (9, list(Behavior._fields[:6])),
-        (10, list(Behavior._fields)),
+        (5, "callback_jitter"),
+        (6, "portable_order"),
+        (7, "linux_sockets"),
+        (8, "exact_faults"),
+        (8, "detects_interfaces"),
+        (9, "complete_detours"),
+        (10, "checks_loopback_source"),
     ],
 )
-def test_a_rewritten_file_keeps_the_behavior_of_its_version(tmp_path, version, switches) -> None:
-    file = tmp_path / "replay.yaml"
-    written = Replay(STEPS, seed=1)
-    file.write_text(version_1(written) if version == 1 else older(written, version))
-    replay = read_replay(str(file))
-    assert [name for name, is_on in replay.behavior._asdict().items() if is_on] == switches
-    file.write_text(replay.text())
-    assert file.read_text().startswith("version: 10\n")
-    assert read_replay(str(file)) == replay
+def test_a_retired_field_has_no_effect_and_is_not_written(tmp_path, version, field, value) -> None:
+    file, written = tmp_path / "replay.yaml", Replay(STEPS, seed=1)
+    file.write_text(f"{older(written, version)}{field}: {value}\n")
+    assert read_replay(str(file)) == written
+    assert field not in read_replay(str(file)).text()
 
 
-def test_a_field_overrides_the_behavior_of_the_version(tmp_path) -> None:
-    file = tmp_path / "replay.yaml"
-    file.write_text("{version: 7, seed: 1, faults: [], exact_faults: true, linux_sockets: false}")
-    assert read_replay(str(file)).behavior == Behavior(
-        linux_sockets=False,
-        detects_interfaces=False,
-        complete_detours=False,
-        checks_loopback_source=False,
-    )
+def test_the_error_for_an_unknown_field_offers_no_retired_one(tmp_path: Path) -> None:
+    (file := tmp_path / "replay.yaml").write_text("{version: 10, seed: 1, faults: [], sede: 2}")
+    with pytest.raises(UsageError, match="start_date, failure, chaos"):
+        read_replay(str(file))
 
 
 @given(REPLAYS, TEXTS, TEXTS, st.sampled_from([Replay.text, reformatted]))
@@ -136,7 +116,6 @@ def test_a_file_records_the_failure(tmp_path_factory, replay, code, name, write)
     recorded = replay._replace(
         podwire="1.0",
         start_date="2030-05-05T00:00:00+00:00",
-        behavior=CURRENT,
         failure=Failure("Outer.Error", name, 3, "<lambda>", code),
         chaos=Arguments(tuple(sorted(("no", name or "a"))), max_duration=90.5, control_plane=True),
         pod_nodes=(("web", "node-1"),),

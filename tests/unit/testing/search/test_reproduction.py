@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire import UsageError
 from podwire.testing.search import verdicts
 from podwire.testing.search.core.generator import Targets
 from podwire.testing.search.core.neighbors import MAX_NEIGHBORS
 from podwire.testing.search.core.scope import Scope
 from podwire.testing.search.core.steps import SECOND, Step
 from podwire.testing.search.failure import Failure
-from podwire.testing.search.replay_file import Replay
+from podwire.testing.search.replay_file import Replay, read_replay
 from podwire.testing.search.reproduction import Reproduction, reproduce
 from podwire.testing.search.runs import Outcome, Run
 from podwire.testing.search.workers import Died
@@ -149,6 +150,14 @@ def test_a_failure_in_a_library_is_placed_at_the_users_call(tmp_path: Path) -> N
     assert str(Failure.of(KeyError())) == "KeyError"
 
 
+def test_a_failure_in_podwire_names_none_of_its_files_or_modules() -> None:
+    """They can move, and a stored failure must still match."""
+    with pytest.raises(UsageError) as caught:
+        read_replay("missing.yaml")
+    failure = Failure.of(caught.value)
+    assert (failure.type, failure.file) == ("UsageError", "test_reproduction.py")
+
+
 def test_the_report_of_a_failure_compares_it_with_the_file() -> None:
     assert verdicts.failed("f", REPLAY, RECORDED, (), "1.0") == f"f still fails: {RECORDED}."
     different = verdicts.failed("f", REPLAY, OTHER, ("b instead of a",), "2.0")
@@ -158,11 +167,28 @@ def test_the_report_of_a_failure_compares_it_with_the_file() -> None:
     assert "does not record" in verdicts.failed("f", Replay(()), OTHER, (), "1.0")
 
 
+@pytest.mark.parametrize(
+    ("release", "origin"),
+    [
+        ("2.0", ""),
+        ("1.0", " (Podwire 1.0 wrote the file, and this is 2.0)"),
+        (None, " (the file does not record which release of Podwire wrote it)"),
+    ],
+)
+def test_another_release_is_named_if_the_failure_is_not_reproduced(
+    release: str | None, origin: str
+) -> None:
+    replay = REPLAY._replace(podwire=release)
+    assert verdicts.not_reproduced("f", replay, 2, "2.0").endswith(f"in 2 runs{origin}")
+    assert f"the recorded one{origin}.\n" in verdicts.failed("f", replay, OTHER, (), "2.0")
+    assert verdicts.failed("f", replay, RECORDED, (), "2.0") == f"f still fails: {RECORDED}."
+
+
 def test_the_report_of_a_pass_has_the_runs_and_what_weakens_them() -> None:
     plain = f"f: {RECORDED} was not reproduced in 25 runs"
     assert verdicts.not_reproduced("f", REPLAY, 25, "1.0") == plain
     remarks = verdicts.not_permitted([STEP])
     old = verdicts.not_reproduced("f", Replay(()), 1, "1.0", remarks=remarks)
-    for part in ("in 1 run ", "an earlier release", "crash: db-0}, which chaos() does not permit"):
+    for part in ("in 1 run ", "crash: db-0}, which chaos() does not permit"):
         assert part in old
     assert verdicts.not_permitted([]) == []
