@@ -111,5 +111,6 @@ def test_upgrades_are_served() -> None:
 
 def test_only_the_typed_clients_call_methods_by_name() -> None:
     users = {path for path, text in SOURCES.items() if re.search(r"\bControlClient\b", text)}
-    control = ROOT / "emulator/host/control"
-    assert users == {control / "client.py", control / "any_version.py"}
+    # The messages of another version have no types here.
+    other_version = ROOT / "podwire/cluster/client/other_version.py"
+    assert users == {ROOT / "emulator/host/control/client.py", other_version}
