@@ -17,7 +17,6 @@ from podwire import pytest_options
 from podwire.assertion_rewriting import exempt_own_modules
 from podwire.testing.plugin import failure_report, fixture_setup, phases, terminal_summary
 from podwire.testing.plugin.state import ACTIVE_RUNS, run_state, state_of
-from podwire.testing.plugin.state import cluster_watch as cluster_watch
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -174,7 +174,7 @@ class CountedFaults:
 
 def _noticed(reading: Reading | None) -> dict[str, float]:
     reports = {} if reading is None else reading.reports
-    return {name: report.get("noticed_at", 0) for name, report in reports.items()}
+    return {name: report["noticed_at"] for name, report in reports.items()}
 
 
 def warn_of_miss(text: str) -> None:

@@ -27,6 +27,6 @@ class Observer(Protocol):
 
 def current_observer() -> Observer | None:
     """Return None outside pytest.  The plugin cannot register: it imports nothing until needed."""
-    plugin = sys.modules.get("podwire.pytest_plugin")
-    observer: Observer | None = None if plugin is None else plugin.cluster_watch()
+    state = sys.modules.get("podwire.testing.plugin.state")
+    observer: Observer | None = None if state is None else state.cluster_watch()
     return observer

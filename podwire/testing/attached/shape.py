@@ -42,7 +42,7 @@ def mismatches(
         "nodes": len(status["nodes"]),
         "network": status["network"],
         "ip_family": status.get("ip_family", "ipv4"),
-        "clients": sum(each["name"] != "laptop" for each in status.get("clients", ())),
+        "clients": sum(each["name"] != "laptop" for each in status["clients"]),
         "dns": has_dns,
         "kubernetes": status["controlplane"].get("kubernetes", ""),
     }

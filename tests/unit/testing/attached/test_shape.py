@@ -9,7 +9,7 @@ import pytest
 from podwire.cluster.spec.options import ClusterOptions
 from podwire.testing.attached.shape import mismatches
 
-STATUS = {"name": "demo", "nodes": [{}, {}], "network": "calico", "controlplane": {}}
+STATUS = {"name": "demo", "nodes": [{}, {}], "clients": [], "network": "calico", "controlplane": {}}
 STARTED = ClusterOptions(name="demo", nodes=2, network="calico", rbac=True)
 
 

@@ -52,6 +52,7 @@ async def test_a_rejected_certificate_is_reported_with_its_remedy(
         "etcd": {"name": "etcd"},
         "nodes": [],
         "clients": [],
+        "routers": [],
         "network": "",
         "supervisor": {},
         "topology": Topology().to_json(),
