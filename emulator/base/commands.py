@@ -114,14 +114,6 @@ def in_terminal(cluster: str) -> contextlib.AbstractContextManager[None]:
     return suggesting_for(cluster if needs_name(cluster) else "")
 
 
-def how_to_restart() -> str:
-    """Return how to restart a cluster, however it was started."""
-    return (
-        f"restart it with '{suggest('stop')}' and '{suggest('start')}' (separately started "
-        "components: in their terminals or containers)"
-    )
-
-
 def log_of(component: str, *, is_supervised: bool) -> str:
     """Return where a component's log is; only a supervised cluster has log files."""
     if _is_in_browser.get():
