@@ -54,6 +54,8 @@ async def test_a_rejected_certificate_is_reported_with_its_remedy(
         "clients": [],
         "routers": [],
         "network": "",
+        "pod_cidr": "10.244.0.0/16",
+        "service_cidr": "10.96.0.0/12",
         "supervisor": {},
         "topology": Topology().to_json(),
     }
