@@ -185,6 +185,10 @@ def test_separate_components_are_listed_and_accept_no_other_version(
             with service.running(*plane.split()):
                 wait_for("it is ready", lambda: new.attempt("status", "controlplane").code == 0)
                 check_rejected(new, message, "diagnose")
+                service.env["PODWIRE_COMPOSE_SERVICE"] = "ui"
+                with service.running("ui", "--published=127.0.0.1:6480"):
+                    screen = tmp_path / "ui.screen"
+                    wait_for("the map waits", lambda: f"waiting: {message}" in screen.read_text())
         with new.running(*plane.split()), new.running(*node.split()):
             wait_for("this version is up", lambda: is_up(new))
             assert new.attempt("status").err == ""
