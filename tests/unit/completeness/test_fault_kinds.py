@@ -77,7 +77,8 @@ async def test_a_scheduled_entry_is_planned(kind: FaultKind) -> None:
     needed = {"loss": 1} if kind.name == "impair" else {}
     (entry,) = read_timetable([{kind.name: name, **needed}])
     servers = {server: {"name": server} for server in ("controlplane", "etcd")}
-    status = {"nodes": [{"name": "node-0", "ip": "172.17.4.201"}], **servers}
+    nodes = [{"name": "node-0", "ip": "172.17.4.201"}]
+    status = {"nodes": nodes, "clients": [], "routers": [], **servers}
     injector = Injector(status, MemoryStore(InProcess()), None, None)
     faults = await injector.plan(entry.kind, *entry.places, **entry.options)
     assert str(faults[0]).startswith("node-0 ")
