@@ -78,7 +78,7 @@ async def test_a_scheduled_entry_is_planned(kind: FaultKind) -> None:
     (entry,) = read_timetable([{kind.name: name, **needed}])
     servers = {server: {"name": server} for server in ("controlplane", "etcd")}
     nodes = [{"name": "node-0", "ip": "172.17.4.201"}]
-    status = {"nodes": nodes, "clients": [], "routers": [], **servers}
+    status = {"nodes": nodes, "clients": [], "routers": [], "topology": {}, **servers}
     injector = Injector(status, MemoryStore(InProcess()), None, None)
     faults = await injector.plan(entry.kind, *entry.places, **entry.options)
     assert str(faults[0]).startswith("node-0 ")
