@@ -346,7 +346,7 @@ async def test_a_check_that_fails_in_a_differing_replay_shows_no_verdict(
 ) -> None:
     server.replaced["worker.js"] = DIVERGING_WORKER
     await page.go(f"{server.url}#overlay")
-    await page.shows("No verdict")
+    assert await page.until("document.querySelector('#result h2').textContent") == "No verdict"
     assert await check(page) == "failed"
     assert page.errors == []
 
