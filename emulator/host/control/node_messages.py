@@ -297,8 +297,8 @@ class ContainerReport(TypedDict):
 
     state: ContainerState
     container: str
-    # How often the run has received SIGTERM; only once it has.
-    signals: NotRequired[int]
+    # How often the run has received SIGTERM.
+    signals: int
     # Only in a run's first report: its Kubernetes variables, and the files of its service account.
     variables: NotRequired[dict[str, str]]
     account: NotRequired[dict[str, str]]

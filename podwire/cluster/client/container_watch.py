@@ -88,7 +88,7 @@ class ContainerFollower:
             async for report in reports:
                 before = self._report
                 if before and report["container"] not in ("", before["container"]):
-                    await self._change({"state": "exited", "container": ""})
+                    await self._change({"state": "exited", "container": "", "signals": 0})
                 if "account" in report:
                     self.variables, self.account = report.pop("variables"), report.pop("account")
                     self.resolver_files = report.pop("resolver_files")
@@ -101,7 +101,7 @@ class ContainerFollower:
         before, self._report = self._report, report
         if before is None or any(before[key] != report[key] for key in ("state", "container")):
             await self._on_state(report["state"])
-        known, self.signals = self.signals, report.get("signals", 0)
+        known, self.signals = self.signals, report["signals"]
         if self.signals > known:
             self._on_sigterm()
 
@@ -120,5 +120,5 @@ class ContainerFollower:
             except OtherVersionError:
                 raise
             except (PodwireError, OSError):
-                yield {"state": "exited", "container": ""}
+                yield {"state": "exited", "container": "", "signals": 0}
             await asyncio.sleep(RETRY_S)

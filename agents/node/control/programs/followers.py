@@ -120,13 +120,13 @@ class Followers:
     def _report(self, pod: str) -> ContainerReport:
         container = self._container(pod)
         if container is None or self.halted not in ("", HANG):
-            return {"state": "exited", "container": ""}
+            return {"state": "exited", "container": "", "signals": 0}
         is_frozen = container.is_frozen or self.halted == HANG
-        run = container.container_id
-        report: ContainerReport = {"state": "frozen" if is_frozen else "running", "container": run}
-        if isinstance(container, OutsideContainer) and container.signals:
-            report["signals"] = container.signals
-        return report
+        return {
+            "state": "frozen" if is_frozen else "running",
+            "container": container.container_id,
+            "signals": container.signals if isinstance(container, OutsideContainer) else 0,
+        }
 
 
 def _with_environment(report: ContainerReport, container: Container) -> ContainerReport:
