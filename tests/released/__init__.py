@@ -6,7 +6,7 @@ Stored data, each directory with the commit that wrote it:
   later release with the same format adds its commit to the directory's name.
 - ``machines-N`` has the homes of two machines of one cluster.
 - ``replays-COMMIT`` has the replay files that a release's search wrote for the examples, and
-  ``scenario-replays`` those for one small test.
+  ``scenario-replays`` has a file of each format for one small test.
 
 ``cluster-files/COMMIT``, ``lessons`` and ``reach`` have files as users write them.
 

@@ -306,7 +306,7 @@ def write_replay(example: str, checkout: Checkout, folder: Path) -> None:
     """Write the replay file of the search for an example's planted bug."""
     for file in checkout.path.glob(f"examples/testing/search/*{example}.py"):
         shutil.copy(file, checkout.room)
-    fail_pytest(checkout, "--runxfail", "-k", "planted")
+    _fail_pytest(checkout, "--runxfail", "-k", "planted")
     (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
     shutil.copy(replay, folder / f"{example}.yaml")
 
@@ -317,7 +317,7 @@ def write_sessions(checkout: Checkout, folder: Path) -> None:
     checkout.run(sys.executable, "-P", "-X", AS_IN_BROWSER, str(recorder), str(folder))
 
 
-def fail_pytest(checkout: Checkout, *options: str) -> str:
+def _fail_pytest(checkout: Checkout, *options: str) -> str:
     """Run pytest in the checkout's ``room``, where a test must fail; return the output."""
     command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin"]
     env = {**checkout.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
