@@ -9,8 +9,8 @@ from tests.support.net.same_scripts import on_node
 from tests.support.net.sysctl_cases import CASES
 from tests.support.paths import ROOT
 
-_EFFECTS: Final = "unit/net/sysctl/test_effects.py"
-_CONNTRACK: Final = "unit/net/sysctl/test_conntrack_effects.py"
+_EFFECTS: Final = "unit/emulator/net/sysctl/test_effects.py"
+_CONNTRACK: Final = "unit/emulator/net/sysctl/test_conntrack_effects.py"
 _GLOBAL: Final = "Linux has one value for all namespaces"
 _KEEPALIVE: Final = "no program on both sides enables keepalives without setting their times"
 # Settings without a script, by a pattern of the name: the reason, and the test that observes them.
@@ -29,7 +29,10 @@ ELSEWHERE: Final = {
         "it needs crafted segments, with which this test compares it with Linux",
         "interop/net/test_netfilter_kernel_parity.py",
     ),
-    r"netfilter\.nf_log_all_netns": (_GLOBAL, "unit/net/netfilter/test_log_and_mss_targets.py"),
+    r"netfilter\.nf_log_all_netns": (
+        _GLOBAL,
+        "unit/emulator/net/netfilter/test_log_and_mss_targets.py",
+    ),
 }
 
 
