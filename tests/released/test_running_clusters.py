@@ -151,8 +151,8 @@ def test_separate_components_are_listed_and_accept_no_other_version(
 ) -> None:
     old, new = Checkout(export(RELEASES[release]), tmp_path), Checkout(THIS, tmp_path)
     message = (
-        f"{OF_A_RELEASE}stop all of its components in their terminals (Ctrl-C) or containers, and "
-        "then start them again with this version"
+        f"{OF_A_RELEASE}stop all of its components, including etcd, in their terminals (Ctrl-C) "
+        "or containers, and then start them again with this version"
     )
     url = f"http://{NET}.51:2379"
     etcd = ("etcd", f"--data-dir={tmp_path}/etcd", f"--listen-client-urls={url}")
@@ -165,11 +165,13 @@ def test_separate_components_are_listed_and_accept_no_other_version(
 
     with contextlib.ExitStack() as stack:
         stack.callback(new.podwire, "down")
-        stack.enter_context(old.running(*etcd))
+        old_etcd = stack.enter_context(contextlib.ExitStack())
+        old_etcd.enter_context(old.running(*etcd))
         with old.running(*node.split()):
             with old.running(*plane.split()):
                 wait_for("the release is up", lambda: is_up(old))
                 check_status(new, message, ["a"])
+                assert status_of(new)["etcd"].get("pid") == status_of(old)["etcd"].get("pid")
                 check_rejected(new, message, "trace a a", "crash a", "exec a -- true", "start")
                 joining = new.attempt(*second.split(), f"--underlay={NET}.12")
                 assert joining.code == 2
@@ -190,5 +192,10 @@ def test_separate_components_are_listed_and_accept_no_other_version(
                     screen = tmp_path / "ui.screen"
                     wait_for("the map waits", lambda: f"waiting: {message}" in screen.read_text())
         with new.running(*plane.split()), new.running(*node.split()):
-            wait_for("this version is up", lambda: is_up(new))
-            assert new.attempt("status").err == ""
+            wait_for("the components are up", lambda: is_up(new))
+            if release == LAST:  # 0.4.0 stored no record of its etcd
+                check_rejected(new, message, "hang etcd")
+            old_etcd.close()
+            with new.running(*etcd):
+                wait_for("this version is up", lambda: new.attempt("status", "etcd").code == 0)
+                assert new.attempt("status").err == ""

@@ -22,6 +22,7 @@ from podwire.cluster.state.start_records import (
     Terminal,
     all_records,
 )
+from podwire.emulator.base.version import VERSION
 from podwire.emulator.host.control.supervisor_messages import describe_outage
 from podwire.emulator.host.watched_process import identity
 
@@ -53,6 +54,7 @@ class Recorder:
             os.getpid(),
             identity(os.getpid()),
             is_address_fixed=arguments[0] != "node" or has_option(arguments, "--underlay"),
+            version=VERSION,
         )
         # The command of the previous start, until this one is known to work.
         self._working_launch: Terminal | None = None

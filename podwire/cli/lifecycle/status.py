@@ -117,6 +117,7 @@ def _show_other_version(args: argparse.Namespace, error: OtherVersionError) -> i
     else:
         rows = aligned(other_version.table_of(components), gap=2)
         print(*map(printable, rows), f"\nkubeconfig: {status['kubeconfig']}", sep="\n")
+        print("faults and health checks: not shown until the restart")
     sys.stdout.flush()
     print(printable(f"podwire: warning: {error}"), file=sys.stderr)
     return _exit_code(args, components)

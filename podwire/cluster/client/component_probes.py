@@ -13,6 +13,7 @@ from podwire.cluster.state.start_records import RecordFiles
 from podwire.cluster.state.switches import ask, etcd_switches, find_etcd_switch
 from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.version import VERSION
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.supervisor_messages import has_exited
 
@@ -108,6 +109,11 @@ async def probe_etcd(endpoints: Sequence[str], timeout_s: float) -> Probed:
         if is_plain and await _connect_to_all(endpoints) == {"refused"}:
             return Probed({"ready": False, "outage": refusing_etcd(endpoints)})
         return Probed({})
+
+    # The other components compare versions on their control sockets, and etcd has none.
+    seen = RecordFiles(switch).observe()
+    if seen and seen.is_alive and seen.record.version != VERSION:
+        raise OtherVersionError(seen.record.version or None)
 
     probed = await probe("etcd", switch, None, timeout_s)
     if has_exited(probed.entry.get("outage")) and "accepted" in await _connect_to_all(endpoints):

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.cluster.state.contents import ROSTER
+from podwire.cluster.state.switches import ask, find_etcd_switch
 from podwire.emulator.base.commands import in_terminal, suggest_restart
 from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.control_methods import ServerMethod, SupervisorMethod
@@ -42,8 +43,8 @@ def with_remedy(error: OtherVersionError, cluster: ClusterDirectory) -> OtherVer
         remedy = f"restart it with '{command}'"
     else:
         remedy = (
-            "stop all of its components in their terminals (Ctrl-C) or containers, and then start "
-            "them again with this version"
+            "stop all of its components, including etcd, in their terminals (Ctrl-C) or "
+            "containers, and then start them again with this version"
         )
     return OtherVersionError(error.version, f"cluster {cluster.name!r}", remedy)
 
@@ -106,10 +107,21 @@ async def _status_of_components(cluster: ClusterDirectory, timeout_s: float) -> 
         "kubeconfig": str(cluster.path / "kubeconfig"),
         "network": reported.get("network", ""),
         "supervisor": None,
-        "etcd": {"name": "etcd", "endpoints": reported.get("etcd_endpoints", [])},
+        "etcd": await _status_of_etcd(reported.get("etcd_endpoints", []), timeout_s),
         "controlplane": entries.pop("controlplane"),
         "nodes": [*entries.values()],
     }
+
+
+async def _status_of_etcd(endpoints: list[str], timeout_s: float) -> dict[str, Any]:
+    """Return etcd's entry; only a ``podwire etcd`` with this home has a process."""
+    entry: dict[str, Any] = {"name": "etcd", "endpoints": endpoints}
+    if switch := find_etcd_switch(endpoints):
+        state = None
+        with contextlib.suppress(TimeoutError):
+            state = await asyncio.wait_for(ask(switch), timeout_s)
+        entry |= {"ready": state is not None, **(state or {})}
+    return entry
 
 
 async def _status_at(control: Path, timeout_s: float) -> dict[str, Any]:

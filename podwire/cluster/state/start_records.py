@@ -87,6 +87,8 @@ class StartRecord(NamedTuple):
     resumed_at: float = 0.0
     # The lasting fields of its status.
     status: Mapping[str, Any] = {}
+    # That of Podwire.  Records that were stored before 0.8.0 have none.
+    version: str = ""
 
 
 class Observation(NamedTuple):
