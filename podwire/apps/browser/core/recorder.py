@@ -140,10 +140,16 @@ def differences(recorded: Origin, current: Origin) -> list[str]:
 
 def advice_after_difference(recorded: Origin, current: Origin) -> str:
     """Return how to get a verdict for a session whose replay differs."""
-    release = f"Podwire {recorded.podwire}" if recorded.podwire else "the release of its site"
-    if not differences(recorded, current) and recorded.podwire:
-        return printable(f"this release, {release}, recorded it, so check whether it was edited")
-    advice = f"replay it with {release}, which recorded it"
+    if not recorded.podwire:
+        advice = "it names no release, so replay it with the one that exported its site"
+    elif recorded.podwire != current.podwire:
+        advice = f"replay it with Podwire {recorded.podwire}, which recorded it"
+    else:
+        advice = (
+            f"this release, Podwire {current.podwire}, recorded it, so check whether it was edited"
+        )
+        if differences(recorded, current):
+            advice += "; if not, replay it as it was recorded"
     if recorded.python and recorded.python != current.python:
         advice += f", on Python {recorded.python}"
     if recorded.lesson_hash != current.lesson_hash:

@@ -145,7 +145,7 @@ def _download(name: str, archive: Path) -> bytes:
     if (found := _integrity(data)) != pin.integrity:
         raise PodwireError(
             f"{name} {pin.version}: the download has the hash {found} instead of {pin.integrity}; "
-            "check your proxy and npm's registry, and try again"
+            f"check your proxy and npm's registry, or save {url_of(name, pin.version)} as {archive}"
         )
     return data
 

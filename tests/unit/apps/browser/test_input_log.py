@@ -191,9 +191,9 @@ def test_difference_comes_with_what_has_changed() -> None:
     ("recorded", "advice"),
     [
         ({"podwire": "0.3.0\n"}, "replay it with Podwire 0.3.0\\n, which recorded it"),
-        ({"podwire": ""}, "replay it with the release of its site, which recorded it"),
-        ({"python": "3.9"}, "replay it with Podwire 0.4.0, which recorded it, on Python 3.9"),
-        ({"lesson_hash": "cd"}, "recorded it, and with the lesson's text of that time"),
+        ({"podwire": ""}, "so replay it with the one that exported its site"),
+        ({"python": "3.9"}, "edited; if not, replay it as it was recorded, on Python 3.9"),
+        ({"lesson_hash": "cd"}, "as it was recorded, and with the lesson's text of that time"),
         ({}, "this release, Podwire 0.4.0, recorded it, so check whether it was edited"),
     ],
 )
