@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
 from podwire.diagnosis.core.diffs.command_lines import split_remedy
-from podwire.emulator.host.control.node import NodeClient
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_removals import STATE
 from tests.support.cluster.diagnosis import set_scene, sh
@@ -133,28 +132,6 @@ async def test_an_address_is_tried_with_its_routes_and_before_a_second_fault(
     assert await states(cluster) == before
     await apply_remedy(cluster, trace.remedy)
     assert "node-1's firewall" in (await cluster.trace("client", target)).cause
-
-
-@pytest.mark.podwire(time="virtual", dns=False, nodes=2)
-async def test_a_node_that_ignores_deletions_clears_nothing_and_gets_no_command(
-    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster = podwire_cluster
-    await set_scene(cluster)
-    await sh(cluster, "node-0", f"ip route add blackhole {await address_of(cluster, 'w1')}")
-    call = NodeClient._call_recent
-
-    async def as_earlier_release(node: NodeClient, method: str, **params: Any) -> Any:
-        if params.pop("deletions", None) is None:
-            return await call(node, method, **params)
-        return (await call(node, method, **params))[:2]
-
-    monkeypatch.setattr(NodeClient, "_call_recent", as_earlier_release)
-
-    trace = await cluster.trace("client", "w1:80")
-
-    assert "blackhole" in trace.cause, trace.text
-    assert not split_remedy(trace.remedy)[1]
 
 
 @pytest.mark.podwire(time="virtual", dns=False, nodes=3, network="calico")

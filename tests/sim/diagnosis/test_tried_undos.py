@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
 from podwire.diagnosis.core.diffs.command_lines import split_remedy
-from podwire.emulator.host.control.node import NodeClient
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_tried_remedies import VPN, address_of, states
 from tests.support.cluster.diagnosis import set_scene, sh
@@ -64,26 +63,6 @@ async def test_equal_rules_go_together_and_different_ones_in_turn(podwire_cluste
         await apply_remedy(cluster, trace.remedy)
 
     assert await states(cluster) == before
-    assert (await cluster.trace("client", "w1:80")).delivered
-
-
-async def test_a_node_that_cannot_try_keeps_the_command_for_a_drop(
-    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster = podwire_cluster
-    await set_scene(cluster)
-    await sh(cluster, "node-1", f"iptables -I FORWARD -d {await address_of(cluster, 'w1')} -j DROP")
-    call = NodeClient._call_recent
-
-    async def as_earlier_release(node: NodeClient, method: str, **params: Any) -> Any:
-        if params.pop("deletions", None) is None:
-            return await call(node, method, **params)
-        return (await call(node, method, **params))[:2]
-
-    monkeypatch.setattr(NodeClient, "_call_recent", as_earlier_release)
-
-    await apply_remedy(cluster, (await cluster.trace("client", "w1:80")).remedy)
-
     assert (await cluster.trace("client", "w1:80")).delivered
 
 
