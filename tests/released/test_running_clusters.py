@@ -57,6 +57,12 @@ runpy.run_module("podwire", run_name="__main__")
 """
 
 
+@pytest.fixture
+def room(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory with a short path: 0.1.0 rejects a home in which a socket's would be too long."""
+    return tmp_path_factory.mktemp("pw")
+
+
 def status_of(checkout: Checkout) -> Any:
     return json.loads(checkout.podwire("status", "-o", "json"))
 
@@ -87,9 +93,9 @@ def processes_of(status: Any) -> list[int]:
 @pytest.mark.expected_traceback("ModuleNotFoundError")
 @pytest.mark.thorough(*BETWEEN)
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, tmp_path: Path) -> None:
-    installed = shutil.copytree(export(RELEASES[release]), tmp_path / "installed")
-    old, new = Checkout(installed, tmp_path), Checkout(THIS, tmp_path)
+def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, room: Path) -> None:
+    installed = shutil.copytree(export(RELEASES[release]), room / "installed")
+    old, new = Checkout(installed, room), Checkout(THIS, room)
     old.podwire("up", "--nodes", "2", "--detach")
     try:
         kubectl = ("kubectl", "--kubeconfig", str(new.home / "podwire/kubeconfig"))
@@ -117,17 +123,17 @@ def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, tmp_path
 
 @pytest.mark.thorough(*BETWEEN)
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_release_is_taken_down(release: str, tmp_path: Path) -> None:
-    old, new = Checkout(export(RELEASES[release]), tmp_path), Checkout(THIS, tmp_path)
+def test_a_release_is_taken_down(release: str, room: Path) -> None:
+    old, new = Checkout(export(RELEASES[release]), room), Checkout(THIS, room)
     old.podwire("up", "--nodes", "1", "--detach")
     assert new.podwire("down") == "cluster 'podwire' is down\n"
     assert not (new.home / "podwire").exists()
 
 
 async def test_a_later_version_is_named_also_to_an_attached_test(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    room: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    new = Checkout(THIS, tmp_path)
+    new = Checkout(THIS, room)
     message = f"cluster 'podwire' runs Podwire 99.0, but this is {VERSION}; {RESTART}"
     new.run(sys.executable, "-c", AS_A_LATER_VERSION, "up", "--nodes", "2", "--detach")
     try:
@@ -147,15 +153,15 @@ async def test_a_later_version_is_named_also_to_an_attached_test(
 @pytest.mark.thorough("0.4.0")
 @pytest.mark.parametrize("release", ["0.4.0", LAST])
 def test_separate_components_are_listed_and_accept_no_other_version(
-    release: str, tmp_path: Path
+    release: str, room: Path
 ) -> None:
-    old, new = Checkout(export(RELEASES[release]), tmp_path), Checkout(THIS, tmp_path)
+    old, new = Checkout(export(RELEASES[release]), room), Checkout(THIS, room)
     message = (
         f"{OF_A_RELEASE}stop all of its components, including etcd, in their terminals (Ctrl-C) "
         "or containers, and then start them again with this version"
     )
     url = f"http://{NET}.51:2379"
-    etcd = ("etcd", f"--data-dir={tmp_path}/etcd", f"--listen-client-urls={url}")
+    etcd = ("etcd", f"--data-dir={room}/etcd", f"--listen-client-urls={url}")
     shared = f"--etcd-endpoints={url} --server={NET}.101"
     plane = f"controlplane {shared}"
     node, second = f"node {shared} --name=a --underlay={NET}.11", f"node {shared} --name=b"
@@ -182,14 +188,14 @@ def test_separate_components_are_listed_and_accept_no_other_version(
             assert new.attempt("status", "controlplane").code == 1
 
             # Compose replaces the control plane before the nodes.
-            service = Checkout(THIS, tmp_path)
+            service = Checkout(THIS, room)
             service.env["PODWIRE_COMPOSE_SERVICE"] = "controlplane"
             with service.running(*plane.split()):
                 wait_for("it is ready", lambda: new.attempt("status", "controlplane").code == 0)
                 check_rejected(new, message, "diagnose")
                 service.env["PODWIRE_COMPOSE_SERVICE"] = "ui"
                 with service.running("ui", "--published=127.0.0.1:6480"):
-                    screen = tmp_path / "ui.screen"
+                    screen = room / "ui.screen"
                     wait_for("the map waits", lambda: f"waiting: {message}" in screen.read_text())
         with new.running(*plane.split()), new.running(*node.split()):
             wait_for("the components are up", lambda: is_up(new))
