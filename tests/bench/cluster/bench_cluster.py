@@ -92,7 +92,7 @@ def status_of(podwire: Podwire) -> dict[str, Any]:
 
     async def ask() -> dict[str, Any]:
         async with ControlClient(
-            str(podwire.home / podwire.name / "run" / "supervisor.sock")
+            str(podwire.home / podwire.name / "run" / "supervisor.sock"), any_version=True
         ) as client:
             status: dict[str, Any] = await client.call("status")
             return status
