@@ -90,7 +90,8 @@ def processes_of(status: Any) -> list[int]:
     return [each["pid"] for each in (status["controlplane"], *status["nodes"])]
 
 
-@pytest.mark.expected_traceback("ModuleNotFoundError")
+# Once its files are gone, any import of the release can fail, and not always in the same way.
+@pytest.mark.expected_traceback(r'File "\S+/installed/')
 @pytest.mark.thorough(*BETWEEN)
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, room: Path) -> None:
@@ -100,6 +101,8 @@ def test_a_release_is_listed_and_stopped_and_then_resumes(release: str, room: Pa
     try:
         kubectl = ("kubectl", "--kubeconfig", str(new.home / "podwire/kubeconfig"))
         new.run(*kubectl, "create", "configmap", "kept", "--from-literal=key=value")
+        if release != FIRST:  # which had no such Deployment
+            new.run(*kubectl, "-n", "kube-system", "rollout", "status", "deployment/coredns")
         before = processes_of(status_of(old))
         # As after an installation, the processes can no longer import their own modules.
         for name in PRODUCT:
