@@ -6,10 +6,9 @@ cannot become false, because programs use ``if result:`` to tell one from None.
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.shown_warnings import Raisable, show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 
 if TYPE_CHECKING:
     from dis import Instruction
@@ -18,11 +17,9 @@ if TYPE_CHECKING:
 
 def warn_of_truth_test(failure: str, attribute: str) -> None:
     """Warn from the ``__bool__`` of a failed result, at the line that has tested it."""
-    show_warning(
+    issue_warning(
         f"{failure}, but its result is always true; test its {attribute} instead",
-        RuntimeWarning,
         stacklevel=3,
-        raisable=Raisable.ASSERTED_FAILURE if _is_in_assert(sys._getframe(2)) else None,
     )
 
 

@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.shown_warnings import Raisable, show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.event_loop import running_loop
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Block(AbstractAsyncContextManager[T]):
     def __del__(self) -> None:
         if not self._is_used:
             text = f"cluster.{self._name}(…) had no effect: {self._hint}"
-            show_warning(text, RuntimeWarning, stacklevel=2, raisable=Raisable.UNUSED_BLOCK)
+            issue_warning(text, stacklevel=2)
 
     if not TYPE_CHECKING:  # type checkers already reject these
 

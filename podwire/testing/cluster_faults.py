@@ -14,8 +14,8 @@ from podwire.cluster.faults.checks import check_impairment, ineffective_setting
 from podwire.cluster.faults.misses import Period
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
@@ -240,7 +240,7 @@ class ClusterFaults(ClusterObjects):
         impairment = impairment_of(settings)
         check_impairment(impairment)
         if warning := ineffective_setting(impairment):
-            show_warning(warning, RuntimeWarning, stacklevel=3)
+            issue_warning(warning, stacklevel=3)
         return self._inject_link(
             "impair", near, far, warn_if_missed, one_way=one_way, namespace=namespace, **settings
         )
@@ -313,7 +313,7 @@ class ClusterFaults(ClusterObjects):
         injector = await self._injector()
         faults = await injector.plan(kind, near, far, **options)
         for warning in await injector.incident_warnings(faults):
-            show_warning(warning, RuntimeWarning, stacklevel=4)
+            issue_warning(warning, stacklevel=4)
         return injector, faults
 
     @contextlib.asynccontextmanager

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Self
 from podwire.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.base.cpython.collector import COLLECTOR
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.host.server_programs import untested_warning
 from podwire.testing.backends.processes import Processes, RealTime, run_blocking
 from podwire.testing.blocks import reject_plain_with
@@ -181,7 +181,7 @@ class ClusterLifecycle:
             self.has_dns = self._machines.has_dns
         if isinstance(self._machines, Processes):
             for text in self._machines.initial_status.get("warnings", ()):
-                show_warning(text, RuntimeWarning)
+                issue_warning(text)
         self._warn_about_version()
         if observer := current_observer():
             observer.on_started(self)
@@ -190,7 +190,7 @@ class ClusterLifecycle:
         """Repeat the warning of ``podwire up``, whose output is not shown."""
         control_plane = self._machines.initial_status["controlplane"]
         if "kubernetes" in control_plane and (text := untested_warning(control_plane["version"])):
-            show_warning(text, RuntimeWarning)
+            issue_warning(text)
 
     def _processes(self, method: str) -> Processes:
         if not isinstance(machines := self._real_time(), Processes):
@@ -244,5 +244,5 @@ class ClusterLifecycle:
                 self._connections.pop(closed, None)
             connection = self._connections[loop] = Connection(loop, self._machines.client())
             if stopped := stopped_replicas(self._served):
-                show_warning(explain(stopped), RuntimeWarning)
+                issue_warning(explain(stopped))
         return connection

@@ -15,7 +15,7 @@ from podwire.cluster.client.program_pods import (
     target_port,
 )
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.informer import Informer
@@ -336,10 +336,9 @@ class ClusterPrograms(ClusterObjects):
         stack.callback(self._chaos.client_pods.remove, (namespace, name))
         if (found := await self._find(PODS, namespace, name)) is None:
             if name in self.nodes and not node and wanted is not DEFAULT_CLIENT:
-                show_warning(
+                issue_warning(
                     f"pod={name!r} is the name of a node, but creates a pod that can run on any "
                     f"node; pass node={name!r} instead",
-                    RuntimeWarning,
                 )
             new = self._pod(name, namespace, {LABEL: name}, node or self._chaos.spared_node)
             try:

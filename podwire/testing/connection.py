@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def show_api_warning(path: str, text: str) -> None:
     """Show a warning of the API server."""
-    show_warning(f"{path}: {text}", UserWarning)
+    issue_warning(f"{path}: {text}")
 
 
 class Connection:

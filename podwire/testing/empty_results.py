@@ -11,7 +11,7 @@ import sys
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -32,7 +32,7 @@ class Notice(NamedTuple):
         """Warn, unless that would be a repetition."""
         if self.text not in self.shown and len(self.shown) < MAX_WARNINGS:
             self.shown.add(self.text)
-            show_warning(self.text, RuntimeWarning)
+            issue_warning(self.text)
 
 
 class _Attempt:

@@ -7,7 +7,7 @@ import sys
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 
 USE_ASYNCIO: Final = "with anyio, let the fixture anyio_backend return 'asyncio'"
 FROZEN: Final = (
@@ -27,5 +27,5 @@ def running_loop() -> asyncio.AbstractEventLoop:
     ticks = getattr(sys.modules.get("freezegun.api"), "tick_flags", None)
     if ticks and not ticks[-1] and type(loop).time is asyncio.BaseEventLoop.time:
         # Not an error, because a test that needs no timer passes.
-        show_warning(FROZEN, RuntimeWarning)
+        issue_warning(FROZEN)
     return loop

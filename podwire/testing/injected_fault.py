@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from podwire.cluster.faults.counts import FaultCount, Ledger, read_in_process, read_tallies
 from podwire.cluster.faults.misses import describe_miss, met_no_traffic
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.host.control.in_process import InProcess
 
 if TYPE_CHECKING:
@@ -186,7 +186,7 @@ def warn_of_miss(text: str) -> None:
         if is_awaited and frame is not None and not frame.f_code.co_flags & _AWAITING:
             frame = None  # the event loop has called a task of Podwire's
     text += ".\nIf that is intended, pass warn_if_missed=False."
-    show_warning(text, RuntimeWarning, stacklevel=0 if frame is None else level)
+    issue_warning(text, stacklevel=0 if frame is None else level)
 
 
 async def _read(machines: Machines, *, watch: bool = False) -> Reading | None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire import features
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_bytes
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.objects import is_true, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import DEFINITIONS
@@ -60,7 +60,7 @@ def read_manifest(manifest: Manifest) -> list[Object]:
         names = map(str, _files(Path(manifest)))
         objects = [obj for name in names for obj in collector.read(read_bytes(name), name)]
     for warning in lost:
-        show_warning(warning, RuntimeWarning, stacklevel=3)
+        issue_warning(warning, stacklevel=3)
     return objects
 
 

@@ -15,7 +15,7 @@ from datetime import date
 from types import BuiltinFunctionType, CodeType
 from typing import Any, Final
 
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.instances.errors import COLLECTORS, ServedError, is_users
 from podwire.testing.simulation.membership import THREAD
 
@@ -59,7 +59,7 @@ def _monitor(monitoring: Any) -> None:
         # With time-machine, the result can be right.
         if THREAD.simulation is not None and function() != date(*time.localtime()[:3]):
             _tell_search(code)
-            show_warning(MESSAGE, RuntimeWarning, stacklevel=2)
+            issue_warning(MESSAGE, stacklevel=2)
         return None
 
     monitoring.use_tool_id(TOOL_ID, "podwire dates")

@@ -13,7 +13,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
@@ -95,9 +95,8 @@ class ShortcutWarning:
             if machines.run_id
             else 'pass control_traffic="emulated" to Cluster or to the podwire marker'
         )
-        show_warning(
+        issue_warning(
             f"{problem}, because control traffic bypasses the emulated network; {remedy}",
-            RuntimeWarning,
         )
 
 

@@ -15,8 +15,8 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.shown_warnings import Raisable, show_warning
 from podwire.emulator.base.truth_tests import is_success
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.cluster import Cluster
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import DEFAULT_CLIENT
@@ -323,11 +323,9 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
         text = f"cluster.{name}(…) had no effect: use 'with cluster.{name}(…):'"
         warning: Any = weakref.finalize(
             manager,
-            show_warning,
+            issue_warning,
             text,
-            RuntimeWarning,
             stacklevel=2,
-            raisable=Raisable.UNUSED_BLOCK,
         )
         return manager
 

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from tools.source_rules.source_file import SourceFile
 
-HELPER: Final = "emulator/base/shown_warnings.py"
+HELPER: Final = "emulator/base/user_warnings.py"
 # Functions and decorators that issue a warning, in ``warnings`` and ``typing_extensions``.
 FUNCTIONS: Final = {"warn", "warn_explicit", "showwarning", "deprecated", "*"}
 MODULES: Final = ("warnings", "_warnings", "typing_extensions")
@@ -23,7 +23,7 @@ RAISABLE: Final = {
 
 
 def other_ways_to_warn(file: SourceFile) -> Iterator[ast.AST]:
-    """Warn with show_warning of base/shown_warnings.py, which the user's filters cannot raise."""
+    """Warn with issue_warning of base/user_warnings.py, which the user's filters cannot raise."""
     if file.path == HELPER:
         return
     modules = {each.asname or each.name for each in file.nodes(ast.alias) if each.name in MODULES}

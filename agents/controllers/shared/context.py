@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import key_of
@@ -120,10 +120,9 @@ class ControllerContext:
     def emit(self, event: Emit) -> None:
         """Write an event; also for handlers of informers, which cannot wait."""
         if event.reason not in self.record.events:
-            show_warning(
+            issue_warning(
                 f"controller {self.record.name} emits the event {event.reason}: add it to "
                 "`events` in its record",
-                UserWarning,
                 stacklevel=2,
             )
         self._recorder.event_about(

@@ -24,9 +24,9 @@ from podwire.cluster.state.contents import ATTACHED
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.shown_warnings import show_warning
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.base.text.printable import printable
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import SERVICES
@@ -172,9 +172,9 @@ class Attached(RealTime):
             print(printable(text), file=sys.stderr)
         problems = outcome.problems
         for problem in problems[:MAX_NAMED]:
-            show_warning(f"cluster {self._name!r}: {problem}", RuntimeWarning)
+            issue_warning(f"cluster {self._name!r}: {problem}")
         if rest := problems[MAX_NAMED:]:
-            show_warning(f"cluster {self._name!r}: {len(rest)} more remain", RuntimeWarning)
+            issue_warning(f"cluster {self._name!r}: {len(rest)} more remain")
 
     async def status(self) -> ClusterStatus:
         """See ``Machines``."""

@@ -17,7 +17,7 @@ from podwire.cluster.spec.conflicts import spec_warnings
 from podwire.cluster.virtual.cluster import VirtualCluster
 from podwire.cluster.virtual.unsupported import check_supported
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.net.aio.bridge_transport import bridged
 from podwire.emulator.net.faults import KUBELET
@@ -52,7 +52,7 @@ class Simulated(Machines):
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
         for warning in spec_warnings(spec):
-            show_warning(warning, RuntimeWarning, stacklevel=2)
+            issue_warning(warning, stacklevel=2)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.installation import EMULATOR, IMPORT_ROOT
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import PodwireWarning, issue_warning
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +29,7 @@ LIBRARIES: Final = (
 COLLECTORS: Final[list[list[ServedError]]] = []
 
 
-class ServedCodeWarning(UserWarning):
+class ServedCodeWarning(PodwireWarning):
     """Served code raised an exception that it did not handle, or made a rejected call."""
 
 
@@ -139,4 +139,4 @@ def has_users_assertion(error: BaseException) -> bool:
 
 def warn(text: str) -> None:
     """Show a warning, also under ``-W error``: a test may provoke errors in served code."""
-    show_warning(text.rstrip(), ServedCodeWarning)
+    issue_warning(text.rstrip(), ServedCodeWarning)

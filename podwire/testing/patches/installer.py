@@ -14,7 +14,7 @@ from types import BuiltinFunctionType, ClassMethodDescriptorType, MethodType
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.cpython import redirects, tuning
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.patches.import_hook import ImportHook
 from podwire.testing.patches.replacements import replace
 from podwire.testing.patches.table import (
@@ -96,7 +96,7 @@ class PatchSet:
     def _install(self, instance: object, undo: contextlib.ExitStack) -> None:
         if untested := tuning.reason_untested():
             risk = "code may escape its pod or virtual time"
-            show_warning(f"Podwire is {untested}: {risk}", RuntimeWarning, stacklevel=1)
+            issue_warning(f"Podwire is {untested}: {risk}", stacklevel=1)
         self._prepare()
         undo.enter_context(self._around())
         later: dict[str, Callable[[], None]] = {}
@@ -188,9 +188,8 @@ def _warn_missing(target: str) -> None:
         return
     if sys.version_info < ADDED_IN_PYTHON.get(target, ()):
         return
-    show_warning(
+    issue_warning(
         f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "
         f"lacks. The patch {reason}. Use a tested version: {library.tested}",
-        RuntimeWarning,
         stacklevel=1,
     )

@@ -13,7 +13,7 @@ import weakref
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing import report
 from podwire.testing.backends.processes import RealTime
 from podwire.testing.plugin.loop_advice import LoopOwner
@@ -135,10 +135,9 @@ class ClusterWatch:
         """Warn that virtual time or a search does not apply to the cluster of a wider fixture."""
         for cluster in self._of(item):
             if fixture := self._running[cluster].fixture:
-                show_warning(
+                issue_warning(
                     'time="virtual", explore and replay need a new cluster for each run, so they '
                     f"do not apply to the cluster of the fixture {fixture!r}: use podwire_cluster",
-                    RuntimeWarning,
                 )
 
     def end_test(self, item: pytest.Item, cleaned: Cluster | None) -> None:
@@ -146,11 +145,10 @@ class ClusterWatch:
         for cluster, running in [*self._running.items()]:
             for text, span in () if cluster is cleaned else cluster._journal.active_faults():
                 if not any(span is each for each in running.inherited):
-                    show_warning(
+                    issue_warning(
                         f"{item.name} has left the fault '{text}' active, so it affects later "
                         "tests: exit the fault's block in the test, or use the fixture "
                         "podwire_shared, which heals it",
-                        RuntimeWarning,
                     )
 
     def describe(self, item: pytest.Item, own: Cluster | None) -> dict[str, str]:

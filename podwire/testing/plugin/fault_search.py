@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.base.clock import unfrozen_s
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.instances.errors import failure_of, warn
 from podwire.testing.plugin import long_searches
 from podwire.testing.plugin.fixture_labels import labels_of
@@ -70,7 +70,7 @@ def _search(test: VirtualTest) -> None:
     __tracebackhide__ = True
     if test.item.config.getoption("trace", False):
         message = "--trace stops only in a search's failed run; remove explore to trace another"
-        show_warning(message, pytest.PytestWarning)
+        issue_warning(message)
     result = _explore(test)
     test.summary, run, outcome = result.summary, result.run, result.outcome
     if run is None or outcome is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
@@ -77,10 +77,9 @@ async def _until_recovered(machines: Machines, program: Program, pod: Object) ->
         if is_deleted and pod["metadata"].get("ownerReferences"):
             return  # its workload replaces it
         if is_deleted or (isinstance(program, HostProgram) and _has_ended(program)):
-            show_warning(
+            issue_warning(
                 f"the program of pod/{name} has ended during the test, and later tests of its "
                 "fixture will miss it: use crash(), after which it restarts",
-                RuntimeWarning,
             )
             return
         # The pod's status can be older than the crash, so the program is asked first.

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 @pytest.mark.parametrize(("text", "code"), [("Podwire cannot patch a.b", 1), ("a one-way link", 0)])
 def test_only_a_defect_fails_the_run(text: str, code: int, tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
-        "from podwire.emulator.base.shown_warnings import show_warning\n"
-        f"def test_it(): show_warning({text!r}, RuntimeWarning)\n"
+        "from podwire.emulator.base.user_warnings import issue_warning\n"
+        f"def test_it(): issue_warning({text!r}, RuntimeWarning)\n"
     )
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "tests.conftest", "-W", "error::RuntimeWarning"],

@@ -73,7 +73,7 @@ def run(request: pytest.FixtureRequest) -> Run:
 
 
 @contextlib.contextmanager
-def shown_warnings() -> Generator[list[str]]:
+def user_warnings() -> Generator[list[str]]:
     """Collect the warnings about served code, with a filter that would raise them."""
     texts: list[str] = []
     with warnings.catch_warnings(record=True) as seen:
@@ -122,14 +122,14 @@ async def test_each_client_of_a_host_url_warns_once_in_a_pod_only(running: Clust
     async with running.serve(create_bank, name="bank", port=80):
         url = await running.url("bank")
         for client in (with_aiohttp, with_httpx, with_urllib, with_udp):
-            with shown_warnings() as texts:
+            with user_warnings() as texts:
                 await running.call(twice, client, url)
             (text,) = texts
             assert text.startswith("served code in pod default/")
             assert f"sends to {urlsplit(url).netloc}, the address from url()" in text
             assert "faults, NetworkPolicies and service account do not apply" in text
             assert "bank.default:80" in text
-        with shown_warnings() as texts:
+        with user_warnings() as texts:
             async with running.serve(asyncio.Event().wait, name="idle"):
                 await with_aiohttp(url)
                 await with_urllib(url)
@@ -145,7 +145,7 @@ async def test_a_connection_that_the_test_has_opened_warns(running: Cluster) -> 
             writer.write(b"GET / HTTP/1.0\r\n\r\n")
             return await reader.read()
 
-        with shown_warnings() as texts, contextlib.closing(writer):
+        with user_warnings() as texts, contextlib.closing(writer):
             assert (await running.call(request)).endswith(b"open")
     (text,) = texts
     assert url.netloc in text
@@ -160,7 +160,7 @@ async def test_the_api_clients_of_the_test_warn_in_a_pod(running: Cluster, admin
     async with await running.api_client() as official:
         for request in (admin.version, VersionApi(official).get_code):
             await request()  # leaves a connection in the pool
-            with shown_warnings() as texts:
+            with user_warnings() as texts:
                 await running.call(use, request)
             (text,) = texts
             assert "the test's address of the API server" in text
@@ -170,7 +170,7 @@ async def test_the_cluster_object_acts_for_the_test_without_a_warning(running: C
     async def store() -> None:
         await running.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
 
-    with shown_warnings() as texts:
+    with user_warnings() as texts:
         await running.call(store)
     assert texts == []
 
@@ -181,7 +181,7 @@ async def test_a_fault_that_served_code_injects_draws_no_warning(running: Cluste
             pass
 
     async with running.serve(create_bank, name="bank", port=80):
-        with shown_warnings() as texts:
+        with user_warnings() as texts:
             await running.call(inject)
     assert not texts
 
@@ -195,7 +195,7 @@ def test_a_sync_cluster_acts_for_the_test_in_the_thread_of_a_pod(running: Cluste
             return cluster._do(read())
 
     with (
-        shown_warnings() as texts,
+        user_warnings() as texts,
         podwire.SyncCluster(cluster=running) as cluster,
         cluster.serve(create_bank, name="bank", port=80),
     ):
@@ -217,7 +217,7 @@ async def test_an_operator_and_the_test_keep_their_kr8s_accounts(
         errors.append(str(raised.value))
         await asyncio.Event().wait()
 
-    with shown_warnings() as texts:
+    with user_warnings() as texts:
         async with running.serve(operator, name="operator"):
             await running.until(lambda: errors, timeout=60)
             assert (await kr8s.asyncio.objects.Pod.get("operator")).api is admin
@@ -254,7 +254,7 @@ def test_each_kr8s_client_belongs_to_one_instance(run: Run) -> None:
                 pass
             await cluster.until(lambda: len(clients) == 3, timeout=60)
 
-    with shown_warnings() as texts:
+    with user_warnings() as texts:
         run(check)
     assert (len(set(map(id, clients))), texts) == (3, [])
     assert clients[0].auth.token != clients[1].auth.token
@@ -270,10 +270,10 @@ def test_a_kr8s_client_with_arguments_is_the_default_of_its_pod_or_warns(run: Ru
         return await kr8s.asyncio.api()
 
     async def check(cluster: Cluster) -> None:
-        with shown_warnings() as texts:
+        with user_warnings() as texts:
             assert await cluster.call(operator) is clients[0]
         assert texts == []
-        with shown_warnings() as texts:
+        with user_warnings() as texts:
             await cluster.call(operator)
         (text,) = texts
         assert "shares a kr8s client" in text
@@ -293,7 +293,7 @@ async def test_replicas_get_separate_synchronous_kr8s_clients(running: Cluster) 
         versions.extend([kr8s.version() for _ in range(5)])
         time.sleep(3600)
 
-    with shown_warnings() as texts:
+    with user_warnings() as texts:
         # The second block needs the background thread that a pod of the first one has started.
         for count in (10, 20):
             async with running.serve(operator, name=f"sync-{count}", replicas=2):
@@ -320,7 +320,7 @@ async def test_a_hang_that_stops_the_thread_of_kr8s_warns(
         Portal().call(busy_call)
         time.sleep(3600)
 
-    with shown_warnings() as texts:
+    with user_warnings() as texts:
         async with running.serve(operator, name="busy"):
             try:
                 await running.until(has_begun.is_set, timeout=60)

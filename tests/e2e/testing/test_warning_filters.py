@@ -151,14 +151,14 @@ def test_a_component_resets_inherited_filters(variable: str, subcommand: str) ->
 
 CONTEXTS = """
 import asyncio, warnings
-from podwire.emulator.base.shown_warnings import show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.base.warning_filters import cluster_filters
 from podwire.emulator.net.sim.loop import SimLoop
 
 async def component():
     await asyncio.sleep(0)
     warnings.warn("planted", DeprecationWarning)
-    show_warning("hidden by the user", RuntimeWarning)
+    issue_warning("hidden by the user", RuntimeWarning)
 
 async def main():
     with warnings.catch_warnings(action="ignore"):

@@ -130,7 +130,7 @@ def test_a_failed_installation_leaves_no_patch(monkeypatch: pytest.MonkeyPatch) 
     def fail(text: str, *_: object, **__: object) -> None:
         raise RuntimeError(text)
 
-    monkeypatch.setattr("podwire.testing.patches.installer.show_warning", fail)
+    monkeypatch.setattr("podwire.testing.patches.installer.issue_warning", fail)
     with pytest.raises(RuntimeError, match=r"SSLObject\.do_handshake"):
         Simulation(1)
     assert type(time.monotonic) is type(len)  # while it is redirected, it has another class

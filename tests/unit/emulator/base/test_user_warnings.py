@@ -7,7 +7,7 @@ import warnings
 
 import pytest
 
-from podwire.emulator.base.shown_warnings import Raisable, show_warning
+from podwire.emulator.base.user_warnings import issue_warning
 
 
 @pytest.mark.parametrize(
@@ -16,7 +16,7 @@ from podwire.emulator.base.shown_warnings import Raisable, show_warning
 def test_a_filter_decides_how_often_a_warning_is_shown(action: str, count: int) -> None:
     with warnings.catch_warnings(record=True, action=action) as shown:
         for _ in range(2):
-            show_warning("careful", RuntimeWarning)
+            issue_warning("careful", RuntimeWarning)
     found = [(str(each.message), each.category, each.lineno) for each in shown]
     assert found == [("careful", RuntimeWarning, 0)] * count
 
@@ -24,15 +24,9 @@ def test_a_filter_decides_how_often_a_warning_is_shown(action: str, count: int) 
 @pytest.mark.parametrize("action", ["error", "always"])
 def test_the_stack_level_selects_the_line_and_the_module(action: str) -> None:
     def library() -> None:
-        show_warning("careful", UserWarning, stacklevel=2)
+        issue_warning("careful", UserWarning, stacklevel=2)
 
     with warnings.catch_warnings(record=True, action="ignore") as shown:
         warnings.filterwarnings(action, module=__name__)
         line, _ = inspect.currentframe().f_lineno, library()
     assert [(each.filename, each.lineno) for each in shown] == [(__file__, line)]
-
-
-def test_only_two_released_warnings_can_be_raised() -> None:
-    assert [each.name for each in Raisable] == ["UNUSED_BLOCK", "ASSERTED_FAILURE"]
-    with warnings.catch_warnings(action="error"), pytest.raises(RuntimeWarning, match="careful"):
-        show_warning("careful", RuntimeWarning, raisable=Raisable.UNUSED_BLOCK)

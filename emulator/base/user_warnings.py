@@ -1,0 +1,37 @@
+"""Python warnings for the user, who filters them like any others.
+
+A warning is allowed only if the result is right without it.  Otherwise, raise.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+
+from podwire.emulator.base.warning_filters import IN_CLUSTER
+
+
+class PodwireWarning(RuntimeWarning, UserWarning):
+    """The category of all warnings of Podwire.  ``-W error`` raises them."""
+
+
+def issue_warning(
+    text: str, category: type[PodwireWarning] = PodwireWarning, *, stacklevel: int = 0
+) -> None:
+    """Issue a warning, which raises if the user's filters say so.
+
+    ``stacklevel`` selects the reported line, as in ``warnings.warn``.  By default there is none,
+    because a line of Podwire would not explain the cause.
+    """
+    frame = sys._getframe()
+    for _ in range(stacklevel):
+        frame = frame.f_back or frame
+    file, line = frame.f_code.co_filename, frame.f_lineno if stacklevel else 0
+    module = frame.f_globals.get("__name__", "<string>")
+    registry = frame.f_globals.setdefault("__warningregistry__", {})
+    # The warning is meant for the user, whose filters apply even if the cluster issues it.
+    token = IN_CLUSTER.set(False)
+    try:
+        warnings.warn_explicit(text, category, file, line, module, registry)
+    finally:
+        IN_CLUSTER.reset(token)
