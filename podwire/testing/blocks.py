@@ -140,9 +140,9 @@ def fault(
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
         check_switches(one_way=options.get("one_way"), one=options.get("one"))
-        check_switches(warn_if_missed=options.get("warn_if_missed"))
+        check_switches(may_miss=options.get("may_miss"))
         words = [repr(each) for each in args[1:]]
-        words += [f"{key}={value!r}" for key, value in options.items() if key != "warn_if_missed"]
+        words += [f"{key}={value!r}" for key, value in options.items() if key != "may_miss"]
         note = f"(active fault: {method.__name__}({', '.join(words)}))"
         return Block(method.__name__, method(*args, **options), note, args[0])
 
