@@ -177,7 +177,7 @@ class ClusterFaults(ClusterObjects):
         *,
         one_way: bool = False,
         namespace: str = "default",
-        warn_if_missed: bool = True,
+        may_miss: bool = False,
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
@@ -191,13 +191,11 @@ class ClusterFaults(ClusterObjects):
 
         The block receives an ``InjectedFault``, which counts the packets that the fault matches.
         If your programs send packets and the fault matches none, a ``RuntimeWarning`` names their
-        path, unless you pass ``warn_if_missed=False``.
+        path, unless you pass ``may_miss=True``.
 
         Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
-        return self._inject_link(
-            "cut", near, far, warn_if_missed, one_way=one_way, namespace=namespace
-        )
+        return self._inject_link("cut", near, far, may_miss, one_way=one_way, namespace=namespace)
 
     @fault
     def impair(
@@ -216,7 +214,7 @@ class ClusterFaults(ClusterObjects):
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
-        warn_if_missed: bool = True,
+        may_miss: bool = False,
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Degrade a link during an ``async with`` block, like ``podwire impair``.
 
@@ -227,7 +225,7 @@ class ClusterFaults(ClusterObjects):
         bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
         pods on at least one side.  The value 0 disables each setting.  The effects of nested
         blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
-        ``"500kbit"``.  The block receives an ``InjectedFault``, and ``warn_if_missed`` applies, as
+        ``"500kbit"``.  The block receives an ``InjectedFault``, and ``may_miss`` applies, as
         for ``cut``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
@@ -242,10 +240,17 @@ class ClusterFaults(ClusterObjects):
         if warning := ineffective_setting(impairment):
             issue_warning(warning, stacklevel=3)
         return self._inject_link(
-            "impair", near, far, warn_if_missed, one_way=one_way, namespace=namespace, **settings
+            "impair", near, far, may_miss, one_way=one_way, namespace=namespace, **settings
         )
 
-    async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
+    async def reset(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        namespace: str = "default",
+        may_miss: bool = False,
+    ) -> int:
         """Reset established TCP connections, like ``podwire reset``, and return their number.
 
         ``near``, ``far`` and ``namespace`` name the two ends as for ``cut``; a node includes its
@@ -283,7 +288,7 @@ class ClusterFaults(ClusterObjects):
 
     @contextlib.asynccontextmanager
     async def _inject_link(
-        self, name: str, near: str, far: str | None, warn_if_missed: bool, /, **options: object
+        self, name: str, near: str, far: str | None, may_miss: bool, /, **options: object
     ) -> AsyncGenerator[InjectedFault]:
         """Keep a link fault active during the block, and count its packets."""
         injector, faults = await self._plan(name, near, far, options)
@@ -296,11 +301,11 @@ class ClusterFaults(ClusterObjects):
             try:
                 yield injected
             except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
-                warn_if_missed = False  # the block has not sent all that it was meant to
+                may_miss = True  # the block has not sent all that it was meant to
                 raise
             finally:
                 await counted_faults.end(injected)
-                if warn_if_missed:
+                if not may_miss:
                     has_others = self._journal.count_faults_since(began_at) > 1
                     period = Period(cluster_time() - began_at, has_others)
                     counted_faults.warn_if_missed(injected, period)
@@ -362,7 +367,7 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def crash(
-        self, machine: str, *, namespace: str = "default", one: bool = False
+        self, machine: str, *, namespace: str = "default", one: bool = False, may_miss: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
 
@@ -384,7 +389,9 @@ class ClusterFaults(ClusterObjects):
         return self._inject("crash", machine, namespace=namespace, one=one)
 
     @fault
-    def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
+    def poweroff(
+        self, machine: str, *, may_miss: bool = False
+    ) -> AbstractAsyncContextManager[None]:
         """Power off a node or server, and restart it when the ``async with`` block exits.
 
         It stops responding without resetting its connections.  ``machine`` is a node, a client, a
@@ -397,7 +404,7 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def hang(
-        self, machine: str, *, namespace: str = "default", one: bool = False
+        self, machine: str, *, namespace: str = "default", one: bool = False, may_miss: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """Freeze a node, server, program or pod until the ``async with`` block exits.
 
@@ -416,6 +423,7 @@ class ClusterFaults(ClusterObjects):
         delay: float | str = 0.5,
         namespace: str = "default",
         one: bool = False,
+        may_miss: bool = False,
     ) -> AbstractAsyncContextManager[None]:
         """Delay the responses of a node, server, program or pod during an ``async with`` block.
 
@@ -430,7 +438,12 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def incident(
-        self, name: str, nodes: str | None = None, *, probability: float | str = 100
+        self,
+        name: str,
+        nodes: str | None = None,
+        *,
+        probability: float | str = 100,
+        may_miss: bool = False,
     ) -> AbstractAsyncContextManager[None]:
         """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
 
@@ -444,7 +457,9 @@ class ClusterFaults(ClusterObjects):
         """
         return self._inject("incident", name, nodes=nodes, probability=probability)
 
-    async def delete_pod(self, name: str, *, namespace: str = "default") -> str | None:
+    async def delete_pod(
+        self, name: str, *, namespace: str = "default", may_miss: bool = False
+    ) -> str | None:
         """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.
 
         ``name`` and ``namespace`` name pods as for ``cut``.  Of several, the oldest is deleted.
@@ -459,7 +474,9 @@ class ClusterFaults(ClusterObjects):
         self._note_disrupted("delete_pod: deleted", pod)
         return name_of(pod)
 
-    async def rollout_restart(self, name: str, *, namespace: str = "default") -> None:
+    async def rollout_restart(
+        self, name: str, *, namespace: str = "default", may_miss: bool = False
+    ) -> None:
         """Start to replace the pods of a workload, like ``kubectl rollout restart``.
 
         ``name`` is a Deployment, StatefulSet or DaemonSet in ``namespace``, such as
@@ -475,7 +492,7 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     @contextlib.asynccontextmanager
-    async def drain(self, node: str) -> AsyncGenerator[None]:
+    async def drain(self, node: str, *, may_miss: bool = False) -> AsyncGenerator[None]:
         """Drain a node like ``kubectl drain``, and uncordon it when the ``async with`` block exits.
 
         The block starts when ``node`` is cordoned and its pods begin to terminate.  Evictions that
@@ -518,7 +535,7 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def schedule(
-        self, timetable: Timetable, *, warn_if_missed: bool = True
+        self, timetable: Timetable, *, may_miss: bool = False
     ) -> AbstractAsyncContextManager[None]:
         """Inject faults at scheduled times during an ``async with`` block.
 
@@ -529,7 +546,7 @@ class ClusterFaults(ClusterObjects):
         arguments, in the command line's units.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
-        that one has been healed, which can be later than ``at``.  ``warn_if_missed`` applies to
+        that one has been healed, which can be later than ``at``.  ``may_miss`` applies to
         each ``cut`` and ``impair``, except those of a replay file, which never warn.
 
         If the file is a replay file of the fault search, a pytest test in virtual time that passes
@@ -545,14 +562,16 @@ class ClusterFaults(ClusterObjects):
             replacement = self._chaos.on_schedule(os.fspath(timetable))
             if replacement is not None:
                 return replacement
-        warns = warn_if_missed and not schedules.is_replay(timetable)
+        may_miss = may_miss or schedules.is_replay(timetable)
         return schedules.keep_schedule(
-            self, entries, self._machines.node_name, self._injector, warn_if_missed=warns
+            self, entries, self._machines.node_name, self._injector, may_miss=may_miss
         )
 
     @fault
     @contextlib.asynccontextmanager
-    async def sysctl(self, node: str, name: str, value: object) -> AsyncGenerator[None]:
+    async def sysctl(
+        self, node: str, name: str, value: object, *, may_miss: bool = False
+    ) -> AsyncGenerator[None]:
         """Set a kernel parameter of a node, and restore it when the ``async with`` block exits.
 
         ``name`` and ``value`` are passed to ``sysctl -w`` on ``node``.  For example, setting
@@ -566,7 +585,9 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     @contextlib.asynccontextmanager
-    async def mtu(self, node: str, size: int, *, interface: str = "eth0") -> AsyncGenerator[None]:
+    async def mtu(
+        self, node: str, size: int, *, interface: str = "eth0", may_miss: bool = False
+    ) -> AsyncGenerator[None]:
         """Set the MTU of a node's interface, and restore it when the ``async with`` block exits.
 
         ``size`` is the new MTU of ``interface`` on ``node``, in bytes.

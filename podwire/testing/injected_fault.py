@@ -185,7 +185,7 @@ def warn_of_miss(text: str) -> None:
         level, frame = level + 1, frame.f_back
         if is_awaited and frame is not None and not frame.f_code.co_flags & _AWAITING:
             frame = None  # the event loop has called a task of Podwire's
-    text += ".\nIf that is intended, pass warn_if_missed=False."
+    text += ".\nIf that is intended, pass may_miss=True."
     issue_warning(text, stacklevel=0 if frame is None else level)
 
 

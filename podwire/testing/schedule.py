@@ -341,14 +341,13 @@ async def inject(
     entry: Entry,
     while_active: Callable[[], Awaitable[object]],
     *,
-    warn_if_missed: bool = False,
+    may_miss: bool = True,
 ) -> InjectedFault | None:
     """Inject an entry's fault now; if it lasts, heal it when ``while_active`` has returned.
 
     For a link fault, return the object that has its count.
     """
-    switches = {"warn_if_missed": warn_if_missed} if entry.counts_packets else {}
-    injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options, **switches)
+    injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options, may_miss=may_miss)
     if not entry.kind.lasts:
         await injecting
         return None
@@ -399,7 +398,7 @@ async def keep_schedule(
     canonical: Callable[[str], str],
     injector: Callable[[], Awaitable[Injector]],
     *,
-    warn_if_missed: bool,
+    may_miss: bool,
 ) -> AsyncGenerator[None]:
     """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node."""
     first = await injector()
@@ -418,11 +417,11 @@ async def keep_schedule(
                 unresolved.remove(entry)
             begun[index] = None  # an error in the block cancels this task
             begun[index] = await inject(
-                cluster, entry, lambda: wait_for(over, entry.lasts_s), warn_if_missed=warn_if_missed
+                cluster, entry, lambda: wait_for(over, entry.lasts_s), may_miss=may_miss
             )
         healed[index].set()
 
-    async with _warning_if_mistimed(cluster, entries if warn_if_missed else [], begun):
+    async with _warning_if_mistimed(cluster, [] if may_miss else entries, begun):
         with single_error(), cluster._journal.block("schedule"):
             async with asyncio.TaskGroup() as group:
                 for index, entry in enumerate(entries):

@@ -190,7 +190,7 @@ class SyncMethods:
         *,
         one_way: bool = False,
         namespace: str = "default",
-        warn_if_missed: bool = True,
+        may_miss: bool = False,
     ) -> AbstractContextManager[InjectedFault]:
         """Partition nodes or pods during a ``with`` block, like ``podwire cut``.  See ``Cluster.cut``."""
 
@@ -210,7 +210,7 @@ class SyncMethods:
         port: int = 0,
         one_way: bool = False,
         namespace: str = "default",
-        warn_if_missed: bool = True,
+        may_miss: bool = False,
     ) -> AbstractContextManager[InjectedFault]:
         """Degrade a link during a ``with`` block, like ``podwire impair``.  See ``Cluster.impair``."""
 
@@ -220,6 +220,7 @@ class SyncMethods:
         far: str | None = None,
         *,
         namespace: str = "default",
+        may_miss: bool = False,
     ) -> int:
         """Reset established TCP connections, like ``podwire reset``, and return their number.  See ``Cluster.reset``."""
 
@@ -229,10 +230,16 @@ class SyncMethods:
         *,
         namespace: str = "default",
         one: bool = False,
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Kill a node, server, program or pod, and restart it when the ``with`` block exits.  See ``Cluster.crash``."""
 
-    def poweroff(self, machine: str) -> AbstractContextManager[None]:
+    def poweroff(
+        self,
+        machine: str,
+        *,
+        may_miss: bool = False,
+    ) -> AbstractContextManager[None]:
         """Power off a node or server, and restart it when the ``with`` block exits.  See ``Cluster.poweroff``."""
 
     def hang(
@@ -241,6 +248,7 @@ class SyncMethods:
         *,
         namespace: str = "default",
         one: bool = False,
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Freeze a node, server, program or pod until the ``with`` block exits.  See ``Cluster.hang``."""
 
@@ -251,6 +259,7 @@ class SyncMethods:
         delay: float | str = 0.5,
         namespace: str = "default",
         one: bool = False,
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Delay the responses of a node, server, program or pod during a ``with`` block.  See ``Cluster.slow``."""
 
@@ -260,27 +269,47 @@ class SyncMethods:
         nodes: str | None = None,
         *,
         probability: float | str = 100,
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Give nodes a kernel bug during a ``with`` block, like ``podwire incident``.  See ``Cluster.incident``."""
 
-    def delete_pod(self, name: str, *, namespace: str = "default") -> str | None:
+    def delete_pod(
+        self,
+        name: str,
+        *,
+        namespace: str = "default",
+        may_miss: bool = False,
+    ) -> str | None:
         """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.  See ``Cluster.delete_pod``."""
 
-    def rollout_restart(self, name: str, *, namespace: str = "default") -> None:
+    def rollout_restart(
+        self,
+        name: str,
+        *,
+        namespace: str = "default",
+        may_miss: bool = False,
+    ) -> None:
         """Start to replace the pods of a workload, like ``kubectl rollout restart``.  See ``Cluster.rollout_restart``."""
 
-    def drain(self, node: str) -> AbstractContextManager[None]:
+    def drain(self, node: str, *, may_miss: bool = False) -> AbstractContextManager[None]:
         """Drain a node like ``kubectl drain``, and uncordon it when the ``with`` block exits.  See ``Cluster.drain``."""
 
     def schedule(
         self,
         timetable: Timetable,
         *,
-        warn_if_missed: bool = True,
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Inject faults at scheduled times during a ``with`` block.  See ``Cluster.schedule``."""
 
-    def sysctl(self, node: str, name: str, value: object) -> AbstractContextManager[None]:
+    def sysctl(
+        self,
+        node: str,
+        name: str,
+        value: object,
+        *,
+        may_miss: bool = False,
+    ) -> AbstractContextManager[None]:
         """Set a kernel parameter of a node, and restore it when the ``with`` block exits.  See ``Cluster.sysctl``."""
 
     def mtu(
@@ -289,6 +318,7 @@ class SyncMethods:
         size: int,
         *,
         interface: str = "eth0",
+        may_miss: bool = False,
     ) -> AbstractContextManager[None]:
         """Set the MTU of a node's interface, and restore it when the ``with`` block exits.  See ``Cluster.mtu``."""
 

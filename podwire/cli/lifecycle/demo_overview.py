@@ -185,9 +185,7 @@ async def _gossip(demo: Demo) -> None:
                 cluster.node(WEB_NODE).events() as far,
             ):
                 cut_at = time.time()
-                await faults.enter_async_context(
-                    cluster.cut(CLIENT_NODE, WEB_NODE, warn_if_missed=False)
-                )
+                await faults.enter_async_context(cluster.cut(CLIENT_NODE, WEB_NODE, may_miss=True))
                 await _wait_for_routes(cluster, relay=RELAY_NODE)
             _show_events({CLIENT_NODE: near, WEB_NODE: far}, cut_at)
             await _show_route(demo, cluster, via=RELAY_NODE)

@@ -71,7 +71,7 @@ def test_a_server_of_the_session_suits_every_test_and_outlasts_their_faults(tmp_
         @pytest.fixture(scope="module")
         def slow(podwire_session, shop):
             with podwire.SyncCluster(cluster=podwire_session) as cluster:
-                with cluster.impair("shop", delay="1ms", warn_if_missed=False):
+                with cluster.impair("shop", delay="1ms", may_miss=True):
                     yield
 
         LEFT = []
@@ -86,7 +86,7 @@ def test_a_server_of_the_session_suits_every_test_and_outlasts_their_faults(tmp_
 
         @pytest.mark.asyncio(loop_scope="module")
         async def test_leaves_a_fault(shop, slow, podwire_shared):
-            LEFT.append(podwire_shared.cut("shop", warn_if_missed=False))
+            LEFT.append(podwire_shared.cut("shop", may_miss=True))
             await LEFT[0].__aenter__()
 
         @pytest.mark.asyncio
@@ -302,7 +302,7 @@ def test_every_cluster_reports_the_period_of_the_failed_test(tmp_path: Path) -> 
 
         def test_earlier(cluster):
             KEPT.append(cluster)
-            with cluster.impair("node-0", "node-1", delay="7ms", warn_if_missed=False):
+            with cluster.impair("node-0", "node-1", delay="7ms", may_miss=True):
                 pass
 
         def test_fixture(cluster):
@@ -328,7 +328,7 @@ def test_every_cluster_reports_the_period_of_the_failed_test(tmp_path: Path) -> 
         LEFT = []
 
         def test_leaves_a_fault(cluster):
-            LEFT.append(cluster.impair("node-0", "node-1", delay="9ms", warn_if_missed=False))
+            LEFT.append(cluster.impair("node-0", "node-1", delay="9ms", may_miss=True))
             LEFT[0].__enter__()
 
         def test_next(cluster):

@@ -86,7 +86,7 @@ def partial_cut(run: Measurement) -> Injection:
 
 def impair(run: Measurement, names: tuple[str, str] | None = None, **settings: Any) -> Injection:
     sides, options = _sides(run, names)
-    options["warn_if_missed"] = "port" not in settings
+    options["may_miss"] = "port" in settings
     return run.scene.cluster.impair(*sides, **settings, **options), Effect(**settings)
 
 
@@ -117,8 +117,8 @@ def unrelated_changes(run: Measurement) -> Injection:
     async def change() -> None:
         await asyncio.sleep(DELAY_S)
         async with (
-            cluster.impair("node-0", "etcd", delay=0.001, warn_if_missed=False),
-            cluster.cut("bank/client", warn_if_missed=False),
+            cluster.impair("node-0", "etcd", delay=0.001, may_miss=True),
+            cluster.cut("bank/client", may_miss=True),
         ):
             await asyncio.sleep(DELAY_S)
 

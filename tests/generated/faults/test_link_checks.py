@@ -27,7 +27,7 @@ VALUES: Final = SETUP._asdict() | {
     "packets": "small",
     "flow": "old",
 }
-NOTHING: Final = {"loss": 100, "port": 1, "warn_if_missed": False}
+NOTHING: Final = {"loss": 100, "port": 1, "may_miss": True}
 RATE: Final = 500_000
 # The protocol, the injected settings, the promised ones, and a part of the expected problem.
 PLANTED: Final[tuple[tuple[str, dict[str, Any], dict[str, Any], str], ...]] = (

@@ -25,7 +25,7 @@ async def test_the_other_endpoints_are_still_tried(podwire_cluster: Cluster) -> 
     former, listed = json.loads(replicas)["items"]
     address = (await cluster.get("service/kube-dns", namespace="kube-system"))["spec"]["clusterIP"]
     await sh(cluster, "node-0", f"iptables -I FORWARD -d {listed['status']['podIP']} -j DROP")
-    async with cluster.cut("node-0", "controlplane", warn_if_missed=False):
+    async with cluster.cut("node-0", "controlplane", may_miss=True):
         await sh(cluster, "node-1", f"{kubectl} label pod {listed['metadata']['name']} kept=yes")
         selector = '{"spec":{"selector":{"kept":"yes"}}}'
         await sh(cluster, "node-1", f"{kubectl} patch service kube-dns -p '{selector}'")

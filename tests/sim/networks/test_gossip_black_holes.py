@@ -134,7 +134,7 @@ def test_a_smaller_mtu_that_icmp_reports_is_no_black_hole() -> None:
         async with started() as scene:
             await scene.cluster.exec("node-0", "ip", "link", "set", "tunl0", "mtu", "1300")
             await scene.cluster.exec("node-2", "ip", "link", "set", "tunl0", "mtu", "1300")
-            async with scene.cluster.impair("node-0", "node-2", mtu=1320, warn_if_missed=False):
+            async with scene.cluster.impair("node-0", "node-2", mtu=1320, may_miss=True):
                 await scene.transfer(1)
                 assert await scene.watch(5) == {False}
 

@@ -446,7 +446,7 @@ async def test_a_node_learns_of_a_removal_during_its_start(podwire_cluster: Clus
     adding = asyncio.create_task(cluster.add_node())
     await asyncio.sleep(0.0001)
     # The cut delays the start, and keeps gossip itself from bringing the news.
-    async with cluster.cut("node-3", "node-0,node-1,node-2", warn_if_missed=False):
+    async with cluster.cut("node-3", "node-0,node-1,node-2", may_miss=True):
         await cluster.remove_node("node-1", force=True)
         assert not adding.done()
         await adding

@@ -99,7 +99,7 @@ def test_active_and_ended_link_faults_show_their_counts() -> None:
             await begin(cluster, logs=False)
             ping = ("ping", "-c", "2", cluster.node("node-1").address)
             async with cluster.impair("node-0", "node-1", delay="1ms"):
-                async with cluster.cut("node-0", "node-2", warn_if_missed=False):
+                async with cluster.cut("node-0", "node-2", may_miss=True):
                     await cluster.exec("node-0", *ping, check=True)
                 return await sections(cluster)
 

@@ -237,10 +237,10 @@ def test_faults_with_an_effect_or_without_traffic_are_silent(tmp_path: Path) -> 
                 await asyncio.sleep(100)
         async with cluster.cut("node-0", "controlplane"):
             assert await fetch(cluster)
-        async with cluster.cut("near", "bank", warn_if_missed=False):
+        async with cluster.cut("near", "bank", may_miss=True):
             assert await fetch(cluster)
         missing = [{"cut": ["near", "bank"]}]
-        for block in (cluster.schedule(missing, warn_if_missed=False), cluster.schedule(replay)):
+        for block in (cluster.schedule(missing, may_miss=True), cluster.schedule(replay)):
             async with block:
                 await asyncio.sleep(1)
                 assert await fetch(cluster)

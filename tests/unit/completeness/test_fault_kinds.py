@@ -63,8 +63,7 @@ def test_the_method_has_every_option_and_its_default(kind: FaultKind) -> None:
     parameters = inspect.signature(getattr(Cluster, kind.name)).parameters
     # A schedule turns a cut with a loss into an impairment.
     options = {*kind.options} - ({"loss"} if kind.name == "cut" else set())
-    if kind.name in ("cut", "impair"):
-        options.add("warn_if_missed")  # of the test's block, and not of the fault
+    options.add("may_miss")  # of the test's block, and not of the fault
     assert {*[*parameters][3 if kind.has_sides else 2 :]} == options
     for name, value in kind.defaults:
         if name in options:

@@ -120,7 +120,7 @@ class Experiment:
             return {"recovery_s": recovery_s} | await self._conclude(echoes, report)
         report("running the schedule")
         owners = await gateway_owners(self._cluster, self.periods[0])
-        async with self._cluster.schedule(self._schedule.text, warn_if_missed=False):
+        async with self._cluster.schedule(self._schedule.text, may_miss=True):
             echoes = self._echoes(self.periods)
             with single_error():
                 async with asyncio.TaskGroup() as group:

@@ -43,8 +43,8 @@ class Faults:
         self._cluster = cluster
         self._addresses = addresses
         # Many links carry no packets of pods.
-        self._impair = partial(cluster.impair, one_way=True, warn_if_missed=False)
-        self._cut = partial(cluster.cut, one_way=True, warn_if_missed=False)
+        self._impair = partial(cluster.impair, one_way=True, may_miss=True)
+        self._cut = partial(cluster.cut, one_way=True, may_miss=True)
         self._active: dict[tuple[object, ...], AbstractAsyncContextManager[None]] = {}
 
     async def apply(self, graph: Graph) -> None:

@@ -48,7 +48,7 @@ class Scripted:
         return pod
 
     @contextlib.asynccontextmanager
-    async def schedule(self, text: str, *, warn_if_missed: bool) -> AsyncIterator[None]:
+    async def schedule(self, text: str, *, may_miss: bool) -> AsyncIterator[None]:
         self._cut_at = self.now()
         yield
 
