@@ -18,6 +18,7 @@ from podwire.cluster.faults.injector import Injector
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.stored import holds_user_data
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.private_loop import run_on_private_loop
 from podwire.emulator.base.real_time import require_real_time
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.aio.remote_network import RemoteNetwork
@@ -241,7 +242,7 @@ class Processes(RealTime):
         run_podwire_now(*words)
         self._is_started = True
         try:
-            self._initial = asyncio.run(fetch_status(self._name))
+            self._initial = run_on_private_loop(fetch_status(self._name))
         except BaseException:
             self.stop_now()
             raise
@@ -261,7 +262,7 @@ class Processes(RealTime):
         if self._supervisor is not None:
             self._supervisor.terminate()
         elif not self._is_foreign():
-            asyncio.run(begin_to_stop(ClusterDirectory(self._name)))
+            run_on_private_loop(begin_to_stop(ClusterDirectory(self._name)))
 
     def stop_now(self) -> None:
         """See ``RealTime``."""
@@ -273,7 +274,7 @@ class Processes(RealTime):
         if supervisor is not None:
             supervisor.terminate()
         if supervisor is None or not supervisor.has_ended(ENDING_S):
-            asyncio.run(stop(directory))
+            run_on_private_loop(stop(directory))
         _clean_up(directory)
 
     def _is_foreign(self) -> bool:
