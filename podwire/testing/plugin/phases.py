@@ -70,12 +70,11 @@ def calling(item: pytest.Function) -> Generator[None]:
     if (virtual := state_of(item).virtual) is not None:
         item.obj = lambda **_: virtual.call()
     elif _needs_event_loop(item):
-        import asyncio
-
+        from podwire.emulator.base.private_loop import run_on_private_loop
         from podwire.testing.plugin.debugging import traced
 
         function = _untraced(item)
-        item.obj = lambda **fixtures: asyncio.run(traced(item.config, function(**fixtures)))
+        item.obj = lambda **fixtures: run_on_private_loop(traced(item.config, function(**fixtures)))
     try:
         with _seeded(item), _watched(item):
             yield

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.base.private_loop import run_on_private_loop
 from podwire.testing.plugin.marker import check_names, settings_of
 from podwire.testing.plugin.state import run_state, state_of
 
@@ -95,7 +95,7 @@ def shared_starter(config: pytest.Config, arguments: dict[str, Any]) -> Generato
         def started() -> tuple[Cluster, Snapshot]:
             cluster = Cluster(**arguments).start()
             stack.callback(cluster.stop)
-            return cluster, asyncio.run(Snapshot.take(cluster))
+            return cluster, run_on_private_loop(Snapshot.take(cluster))
 
         if not run_state(config).attaches:
             started()
@@ -143,12 +143,12 @@ def _restored(
             yield cluster
             return
     cluster, snapshot = started()
-    asyncio.run(snapshot.update(cluster.name))
+    run_on_private_loop(snapshot.update(cluster.name))
     _assign(test, cluster)
     with _recorded(test, cluster, shared=True):
         yield cluster
-    if asyncio.run(snapshot.restore(cluster.name)):
-        asyncio.run(cluster.topology())  # updates cluster.nodes
+    if run_on_private_loop(snapshot.restore(cluster.name)):
+        run_on_private_loop(cluster.topology())  # updates cluster.nodes
 
 
 @contextlib.contextmanager

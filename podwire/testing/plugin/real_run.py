@@ -26,7 +26,6 @@ from podwire.testing.search.failure import Failure
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.realtime.reaper import CANCEL, EXPIRE, Phase, remaining_output
 from podwire.testing.search.runs import NeverEndsError, Outcome, describe_waiting_tasks
-from podwire.testing.serving import strictness
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -61,10 +60,6 @@ class RealRun:
 
     def execute(self) -> None:
         """Run the test, and send its outcome to the reaper."""
-        with strictness.searching():
-            self._execute()
-
-    def _execute(self) -> None:
         item, hooks = self._item, self._item.ihook
         _use_directory(item.config, self._sandbox.folder)
         random.seed(self._run.choice.seed)

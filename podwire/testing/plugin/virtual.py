@@ -23,7 +23,6 @@ from podwire.testing.plugin.state import state_of
 from podwire.testing.real_date_warning import watch_date_today
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.runs import ending_within
-from podwire.testing.serving import strictness
 from podwire.testing.serving.files import bound_methods
 from podwire.testing.serving.network.native_code import index_native_libraries
 from podwire.testing.simulation.simulation import Simulation
@@ -165,8 +164,7 @@ class VirtualTest:
             simulation.reseed(plan.setup_seed)
             plan.before_first_block = begin_first_block
         self.before_test()
-        with strictness.searching() if self.is_searched else contextlib.nullcontext():
-            simulation.run(self._main((), self._arguments(), describe))
+        simulation.run(self._main((), self._arguments(), describe))
 
     def run_once(self) -> None:
         """Execute both steps."""
