@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.private_loop import run_on_private_loop
 from podwire.testing.real_date_warning import watch_date_today
 from podwire.testing.simulation.simulation import Simulation
 
@@ -38,7 +39,7 @@ def run(
     if time == "real":
         if start_date is not None:
             raise UsageError('start_date needs time="virtual"')
-        return asyncio.run(main())
+        return run_on_private_loop(main())
     if time != "virtual":
         raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
 
