@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
     from podwire.diagnosis.core.probes.matrix import Matrix
     from podwire.emulator.base.errors import PodwireError, UsageError
+    from podwire.emulator.base.user_warnings import PodwireWarning
     from podwire.emulator.host.control.routing_state import NodeEvent, Route, Session, Subnet
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
@@ -141,6 +142,7 @@ __all__ = [
     "Object",
     "Operation",
     "PodwireError",
+    "PodwireWarning",
     "PolicyChange",
     "Prefix",
     "ProcessFault",
@@ -179,6 +181,7 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
+    "emulator.base.user_warnings": "PodwireWarning",
     "diagnosis.core.model.change": "Change",
     "diagnosis.core.model.finding": "Depth Finding FindingKind Subject",
     "diagnosis.core.probes.matrix": "Matrix",

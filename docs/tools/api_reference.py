@@ -82,7 +82,13 @@ RESULTS: Final = (
     podwire.SyncNode,
     podwire.SyncProcess,
 )
-ERRORS: Final = (PodwireError, UsageError, ApiError, podwire.NotSimulatedError)
+ERRORS: Final = (
+    PodwireError,
+    UsageError,
+    ApiError,
+    podwire.NotSimulatedError,
+    podwire.PodwireWarning,
+)
 # The type aliases that appear in signatures, by module.
 ALIASES: Final = {
     api_objects: ("Object",),

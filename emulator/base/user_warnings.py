@@ -12,7 +12,11 @@ from podwire.emulator.base.warning_filters import IN_CLUSTER
 
 
 class PodwireWarning(RuntimeWarning, UserWarning):
-    """The category of all warnings of Podwire.  ``-W error`` raises them."""
+    """The category of all warnings of Podwire.
+
+    Python's warning filters apply, so ``-W error`` raises them, and
+    ``-W default::podwire.PodwireWarning`` after it only shows them.
+    """
 
 
 def issue_warning(

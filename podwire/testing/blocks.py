@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.event_loop import running_loop
+from podwire.testing.unawaited import expect_use, mark_used, never_entered
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -71,10 +71,9 @@ class Block(AbstractAsyncContextManager[T]):
         self._name = name
         self._manager = manager
         self._note = note
-        self._is_used = False
 
     async def __aenter__(self) -> T:
-        self._is_used = True
+        mark_used(self)
         running_loop()
         with python_remedies():
             return await self._manager.__aenter__()
@@ -99,10 +98,10 @@ class Block(AbstractAsyncContextManager[T]):
     def _hint(self) -> str:
         return f"use 'async with cluster.{self._name}(…):'"
 
-    def __del__(self) -> None:
-        if not self._is_used:
-            text = f"cluster.{self._name}(…) had no effect: {self._hint}"
-            issue_warning(text, stacklevel=2)
+    @property
+    def problem(self) -> str:
+        """The message for a block that is never entered."""
+        return never_entered(f"cluster.{self._name}(…)", "async with")
 
     if not TYPE_CHECKING:  # type checkers already reject these
 
@@ -116,8 +115,23 @@ class Block(AbstractAsyncContextManager[T]):
             """Python asks for it before it calls ``__enter__``."""
 
         def _reject(self) -> NoReturn:
-            self._is_used = True
+            mark_used(self)
             raise TypeError(self._hint)
+
+
+class SyncBlock(AbstractContextManager[T]):
+    """What a plain ``with`` gets; ``call`` is how the user's code creates it."""
+
+    def __init__(self, call: str, manager: AbstractContextManager[T]) -> None:
+        self._manager = manager
+        self.problem = never_entered(call, "with")
+
+    def __enter__(self) -> T:
+        mark_used(self)
+        return self._manager.__enter__()
+
+    def __exit__(self, *exc: Any) -> bool | None:
+        return self._manager.__exit__(*exc)
 
 
 def block(
@@ -127,7 +141,9 @@ def block(
 
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
-        return Block(method.__name__, method(*args, **options), cluster=args[0])
+        created = Block(method.__name__, method(*args, **options), cluster=args[0])
+        expect_use(created, created._journal, created.problem)
+        return created
 
     return made
 
@@ -144,7 +160,9 @@ def fault(
         words = [repr(each) for each in args[1:]]
         words += [f"{key}={value!r}" for key, value in options.items() if key != "may_miss"]
         note = f"(active fault: {method.__name__}({', '.join(words)}))"
-        return Block(method.__name__, method(*args, **options), note, args[0])
+        created = Block(method.__name__, method(*args, **options), note, args[0])
+        expect_use(created, created._journal, created.problem)
+        return created
 
     return made
 

@@ -16,6 +16,7 @@ from podwire.testing.cluster_nodes import ClusterNodes
 from podwire.testing.cluster_state import ClusterState
 from podwire.testing.default_control_plane import choose_kubernetes
 from podwire.testing.search.cluster_chaos import ClusterChaos
+from podwire.testing.unawaited import must_be_awaited
 
 if TYPE_CHECKING:
     import os
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import Topology
 
 
+@must_be_awaited("cluster", lambda cluster: cluster._journal)
 class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     """A temporary Kubernetes cluster that runs for the duration of an ``async with`` block.
 
@@ -82,7 +84,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
 
     Invalid settings raise ``UsageError``, and entering the block raises ``PodwireError`` if the
     cluster fails to start.  Methods raise ``ApiError`` when the API server rejects a request.  A
-    ``namespace`` argument always defaults to ``"default"``.
+    ``namespace`` argument always defaults to ``"default"``.  A call without its ``await`` or
+    ``async with`` raises ``UsageError`` when the test or the cluster ends.
     """
 
     def __init__(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from podwire.emulator.base.truth_tests import is_success
 from podwire.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.node import Node
@@ -30,7 +29,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], Awaitable[T]],
-        predicate: Callable[[T], object] = is_success,
+        predicate: Callable[[T], object] = bool,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T: ...
@@ -39,7 +38,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], T],
-        predicate: Callable[[T], object] = is_success,
+        predicate: Callable[[T], object] = bool,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T: ...
@@ -47,7 +46,7 @@ class ClusterState(ClusterLifecycle):
     async def until(
         self,
         read: Callable[[], Any],
-        predicate: Callable[[Any], object] = is_success,
+        predicate: Callable[[Any], object] = bool,
         *,
         timeout: float = TIMEOUT_S,
     ) -> Any:
@@ -55,13 +54,13 @@ class ClusterState(ClusterLifecycle):
 
             await cluster.until(node.sessions, lambda found: found and all(s.up for s in found))
 
-        Both functions may be plain or asynchronous, and their exceptions end the wait.  By default,
-        the value must be true, and a trace, matrix or command must have succeeded.  The pause
-        between reads grows from 20 ms to 1 s, so a brief state can be missed;
-        ``Node.events`` records those.
+        Both functions may be plain or asynchronous.  Their exceptions end the wait, except that of
+        a ``Node`` whose daemon is down.  By default, the value must be true, as a trace, matrix or
+        command is if it has succeeded.  The pause between reads grows from 20 ms to 1 s, so a brief
+        state can be missed; ``Node.events`` records those.
 
         Raises ``TimeoutError`` with the last value after ``timeout`` seconds of the cluster's time,
-        and ``UsageError`` if a function calls a ``Node`` without awaiting or returning the call.
+        and ``UsageError`` if a function calls a method without awaiting or returning the call.
         """
         __tracebackhide__ = True
         return await poll(read, predicate, timeout)

@@ -5,18 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ipaddress
-import weakref
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.client.status import addresses_of, machines_of
 from podwire.emulator.base import task_order
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.routing_state import NodeEvent, RoutingState
 from podwire.emulator.host.sockets.control import DisconnectedError
+from podwire.emulator.net.faults import SPEAKER
 from podwire.testing.backends.machines import not_running
 from podwire.testing.blocks import Block, NodeHandle, check_text
-from podwire.testing.empty_results import EmptyResult
-from podwire.testing.unawaited import must_be_awaited
+from podwire.testing.polling import DaemonDownError
+from podwire.testing.unawaited import expect_use, must_be_awaited
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
@@ -25,22 +25,20 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.routing_state import Route, Session, Subnet
     from podwire.testing.cluster_lifecycle import ClusterLifecycle
 
-T = TypeVar("T")
-
 # A working node responds in milliseconds.  This ends the wait for one that froze during the call.
 RESPONSE_TIMEOUT_S: Final = 20.0
 
-# The warnings about empty results that each cluster has shown.
-_SHOWN: Final[weakref.WeakKeyDictionary[ClusterLifecycle, set[str]]] = weakref.WeakKeyDictionary()
 
-
+@must_be_awaited("node", lambda node: node._cluster._journal)
 class Node(NodeHandle):
     """A node, router or client, as ``Cluster.node`` returns it.
 
     Each call reads the machine's own, current view, and sends nothing over the emulated network, so
     it also works during a partition.  It raises ``PodwireError`` while the machine has crashed,
-    hangs or is powered off.  Results are immutable, and cover IPv4 and IPv6.  Iterating over a
-    result that is empty while the routing daemon is down causes a ``RuntimeWarning``.
+    hangs or is powered off.  Results are immutable, and cover IPv4 and IPv6.
+
+    While the routing daemon is down, ``sessions`` raises ``PodwireError``, and so does ``routes``
+    if it finds none, because ``all(…)`` would be true.  ``Cluster.until`` keeps waiting.
     """
 
     def __init__(self, cluster: ClusterLifecycle, name: str) -> None:
@@ -75,13 +73,10 @@ class Node(NodeHandle):
         """The address in the emulated network; in a dual-stack cluster, of the primary family."""
         return self._address
 
-    @must_be_awaited
     async def subnets(self) -> tuple[Subnet, ...]:
         """Return the subnets from which this node's pods get addresses, without expired leases."""
-        state = await self._read()
-        return self._result("subnets", state.subnets, state)
+        return (await self._read()).subnets
 
-    @must_be_awaited
     async def routes(self, to: str | None = None) -> tuple[Route, ...]:
         """Return the routes of the kernel's main table.
 
@@ -94,14 +89,18 @@ class Node(NodeHandle):
             routes = tuple(route for route in state.routes if route.table == "main")
         else:
             routes = select_routes(state.routes, to)
-        return self._result("routes", routes, state)
+        if not routes:
+            # MetalLB's speaker has only sessions.
+            self._check_running(
+                "routes", [name for name in state.stopped_daemons if name != SPEAKER]
+            )
+        return routes
 
-    @must_be_awaited
     async def sessions(self, peer: str | None = None) -> tuple[Session, ...]:
         """Return the BGP sessions, gossip members, Weave connections or leases that the node knows.
 
         ``peer`` selects those with one peer, by name or address; an unknown name raises
-        ``UsageError``.  A stopped daemon has no sessions, nor does a routing protocol from a file.
+        ``UsageError``.  A routing protocol from a file has no sessions.
         """
         state = await self._read()
         sessions = state.sessions
@@ -109,7 +108,8 @@ class Node(NodeHandle):
             check_text("sessions", peer, "pass a name or an address, such as node.name")
             wanted = self._resolve_peer(peer, sessions)
             sessions = tuple(each for each in sessions if wanted in (each.peer, each.address))
-        return self._result("sessions", sessions, state)
+        self._check_running("sessions", state.stopped_daemons)
+        return sessions
 
     def events(self) -> AbstractAsyncContextManager[list[NodeEvent]]:
         """Record the changes of subnets, routes and sessions during an ``async with`` block.
@@ -118,14 +118,18 @@ class Node(NodeHandle):
         block raises ``PodwireError``: if the node went down or still hangs, or after 100,000
         events.
         """
-        return Block(f"node({self._name!r}).events", self._record(), cluster=self._cluster)
+        made = Block(f"node({self._name!r}).events", self._record(), cluster=self._cluster)
+        expect_use(made, self._cluster._journal, made.problem)
+        return made
 
-    def _result(self, getter: str, items: tuple[T, ...], state: RoutingState) -> tuple[T, ...]:
-        if items or not state.stopped_daemons:
-            return items
-        daemons = " and ".join(f"{self._name}/{each}" for each in state.stopped_daemons)
-        cause = f"{daemons} {'is' if len(state.stopped_daemons) == 1 else 'are'} not running"
-        return EmptyResult(getter, cause, _SHOWN.setdefault(self._cluster, set()))
+    def _check_running(self, getter: str, stopped: Sequence[str]) -> None:
+        if stopped:
+            daemons = " and ".join(f"{self._name}/{each}" for each in stopped)
+            raise DaemonDownError(
+                f"{getter}: {daemons} {'is' if len(stopped) == 1 else 'are'} not running, so a "
+                f"check of all {getter} would pass without any; observe it from another node, or "
+                "wait for its return with until()"
+            )
 
     def _resolve_peer(self, peer: str, sessions: Sequence[Session]) -> str:
         """Reject a misspelled name, whose empty result would pass for a session that has ended."""

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire import features
 from podwire.cluster.client.trace_text import heading
-from podwire.emulator.base.truth_tests import warn_of_truth_test
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -20,19 +19,17 @@ else:
 
 
 class Completed(NamedTuple):
-    """The result of ``Cluster.exec``: the command's ``exit_code``, ``stdout`` and ``stderr``."""
+    """The result of ``Cluster.exec``: the command's ``exit_code``, ``stdout`` and ``stderr``.
+
+    It is true if ``exit_code`` is 0.
+    """
 
     exit_code: int
     stdout: str
     stderr: str
 
-    def _is_success(self) -> bool:
-        return self.exit_code == 0
-
     def __bool__(self) -> bool:
-        if not self._is_success():
-            warn_of_truth_test(f"the command exited with {self.exit_code}", ".exit_code")
-        return True
+        return self.exit_code == 0
 
 
 class Hop(NamedTuple):
@@ -53,10 +50,11 @@ class Hop(NamedTuple):
 class Trace:
     """The result of ``Cluster.trace``: the path of one probe.
 
-    ``delivered`` is True if the client would succeed.  ``hops`` lists each ``Hop`` in
-    order.  ``reason`` describes the response, or why there was none.  ``text``, which ``str()``
-    also returns, is the output of ``podwire trace``.  ``cause`` names the root cause of a failure
-    or a degradation, and ``remedy`` how to repair it; both are ``""`` if the target is healthy.
+    ``delivered``, like the trace itself, is true if the client would succeed.  ``hops`` lists each
+    ``Hop`` in order.  ``reason`` describes the response, or why there was none.  ``text``, which
+    ``str()`` also returns, is the output of ``podwire trace``.  ``cause`` names the root cause of a
+    failure or a degradation, and ``remedy`` how to repair it; both are ``""`` if the target is
+    healthy.
     ``path`` has the stages of the short path, as in ``podwire trace -o json``.
     ``failure_share`` estimates the fraction of the client's attempts that fail, from 0 to 1.
     ``diff`` shows what a long command of the remedy changes.
@@ -81,13 +79,8 @@ class Trace:
     def __str__(self) -> str:
         return self.text
 
-    def _is_success(self) -> bool:
-        return self.delivered
-
     def __bool__(self) -> bool:
-        if not self._is_success():
-            warn_of_truth_test("the trace failed", ".delivered")
-        return True
+        return self.delivered
 
     @classmethod
     def of(cls, traced: Traced) -> Trace:

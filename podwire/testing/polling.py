@@ -8,9 +8,7 @@ import inspect
 import time
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.truth_tests import is_success
-from podwire.testing.empty_results import EmptyResult, deferring_warnings
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.unawaited import rejecting_unawaited
 
 if TYPE_CHECKING:
@@ -29,6 +27,10 @@ MAX_SHOWN_CHARACTERS: Final = 4000
 _NOTHING_READ: Final = object()
 
 
+class DaemonDownError(PodwireError):
+    """A daemon that is not running has no state to read; ``until`` waits for its return."""
+
+
 def pause_after(waited_s: float) -> float:
     """Return the time until the next read."""
     return min(max(waited_s * PAUSE_FRACTION, MIN_PAUSE_S), MAX_PAUSE_S)
@@ -45,16 +47,16 @@ async def poll(
     try:
         async with asyncio.timeout(timeout_s) as limit:
             while True:
-                async with rejecting_unawaited() as calls:
-                    with deferring_warnings() as attempt:
+                try:
+                    async with rejecting_unawaited() as calls:
                         last = value = await _awaited(read())
-                        if isinstance(value, list | tuple) and not isinstance(value, EmptyResult):
+                        if isinstance(value, list | tuple):
                             calls.extend(filter(inspect.iscoroutine, value))
                         with _noting(value):
-                            is_met = is_success(await _awaited(predicate(value)))
-                if is_met:
-                    attempt.succeed()
-                    return value
+                            if await _awaited(predicate(value)):
+                                return value
+                except DaemonDownError as error:
+                    last = error
                 await asyncio.sleep(pause_after(clock() - started_at))
     except TimeoutError:
         if not limit.expired():
@@ -68,16 +70,17 @@ def poll_blocking(read: Callable[[], T], predicate: Callable[[T], object], timeo
     _check_arguments(read, predicate, timeout_s)
     started_at = time.monotonic()
     while True:
-        with deferring_warnings() as attempt:
-            value = _not_awaitable(read())
+        last: object
+        try:
+            last = value = _not_awaitable(read())
             with _noting(value):
-                is_met = is_success(_not_awaitable(predicate(value)))
-        if is_met:
-            attempt.succeed()
-            return value
+                if _not_awaitable(predicate(value)):
+                    return value
+        except DaemonDownError as error:
+            last = error
         waited_s = time.monotonic() - started_at
         if waited_s >= timeout_s:
-            raise _timeout_error(timeout_s, value)
+            raise _timeout_error(timeout_s, last)
         time.sleep(min(pause_after(waited_s), timeout_s - waited_s))
 
 
@@ -129,6 +132,8 @@ def _timeout_error(timeout_s: float, last: object) -> TimeoutError:
     problem = f"until: the condition was not met within {timeout_s:g} s"
     if last is _NOTHING_READ:
         return TimeoutError(f"{problem}; the first read has not returned")
+    if isinstance(last, DaemonDownError):
+        return TimeoutError(f"{problem}; the last read has failed: {last}")
     return TimeoutError(f"{problem}; last value:{_shown(last)}")
 
 

@@ -11,12 +11,10 @@ import contextlib
 import inspect
 import json
 import threading
-import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.truth_tests import is_success
-from podwire.emulator.base.user_warnings import issue_warning
+from podwire.testing.blocks import SyncBlock
 from podwire.testing.cluster import Cluster
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import DEFAULT_CLIENT
@@ -24,6 +22,7 @@ from podwire.testing.instances.instance import outside_pods
 from podwire.testing.polling import poll_blocking
 from podwire.testing.serving.sync_process import SyncProcess
 from podwire.testing.sync_node import SyncNode
+from podwire.testing.unawaited import expect_use, rejecting_unused
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
@@ -141,6 +140,7 @@ class SyncCluster(SyncMethods):
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
         self._loop = asyncio.new_event_loop()
         self._thread.start()
+        self._stack.enter_context(rejecting_unused(self))
         self._stack.callback(self._thread.join)
         self._stack.callback(self._loop.call_soon_threadsafe, self._loop.stop)
         try:
@@ -177,7 +177,7 @@ class SyncCluster(SyncMethods):
     def until(
         self,
         read: Callable[[], T],
-        predicate: Callable[[T], object] = is_success,
+        predicate: Callable[[T], object] = bool,
         *,
         timeout: float = TIMEOUT_S,
     ) -> T:
@@ -307,8 +307,7 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
         return self._do(getattr(self._cluster, name)(*args, **options))
 
     @contextlib.contextmanager
-    def enter(self: SyncCluster, args: Any, options: Any, on_use: Any) -> Generator[Any]:
-        on_use()
+    def enter(self: SyncCluster, args: Any, options: Any) -> Generator[Any]:
         with self._within(lambda: getattr(self._cluster, name)(*args, **options)) as value:
             if _PROCESS not in result:
                 yield value
@@ -319,18 +318,12 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
 
     def block(self: SyncCluster, /, *args: Any, **options: Any) -> Any:
         _bound(block, self, *args, **options)  # wrong arguments fail before the block is entered
-        manager = enter(self, args, options, lambda: warning.detach())
-        text = f"cluster.{name}(…) had no effect: use 'with cluster.{name}(…):'"
-        warning: Any = weakref.finalize(
-            manager,
-            issue_warning,
-            text,
-            stacklevel=2,
-        )
+        manager = SyncBlock(f"cluster.{name}(…)", enter(self, args, options))
+        expect_use(manager, self, manager.problem)
         return manager
 
     doc = f"{_summary(method)}  See ``Cluster.{name}``."
-    if inspect.iscoroutinefunction(method):
+    if inspect.iscoroutinefunction(inspect.unwrap(method)):
         return _described(call, name, signature, doc)
     outer, _, inner = result.partition("[")
     if outer not in ("AbstractAsyncContextManager", "AsyncGenerator"):

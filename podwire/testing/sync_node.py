@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from podwire.testing.blocks import NodeHandle
+from podwire.testing.blocks import NodeHandle, SyncBlock
+from podwire.testing.unawaited import expect_use
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -65,4 +66,7 @@ class SyncNode(NodeHandle):
 
     def events(self) -> AbstractContextManager[list[NodeEvent]]:
         """Record the changes of subnets, routes and sessions during a ``with`` block."""
-        return self._thread._within(self._node.events)
+        call = f"cluster.node({self.name!r}).events()"
+        made = SyncBlock(call, self._thread._within(self._node.events))
+        expect_use(made, self._thread, made.problem)
+        return made

@@ -95,8 +95,11 @@ class Reachability:
 
     @property
     def ok(self) -> bool:
-        """Whether ``exit_code`` is 0; findings do not count."""
+        """Whether ``exit_code`` is 0, which is also the result's truth; findings do not count."""
         return not self.exit_code
+
+    def __bool__(self) -> bool:
+        return self.ok
 
     def verdict(self, source: str, target: str, port: int, protocol: str = "tcp") -> Verdict:
         """Return the verdict for one port; see ``Connection``.

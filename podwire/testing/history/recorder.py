@@ -29,6 +29,7 @@ from podwire.testing.history.operations import (
     snapshot,
 )
 from podwire.testing.history.outcomes import Errors, ExpectedErrors
+from podwire.testing.unawaited import expect_use, mark_used, never_entered
 
 if TYPE_CHECKING:
     import os
@@ -72,11 +73,15 @@ class History:
         self, value: Any, *, key: Any = None, function: str = "write"
     ) -> AbstractContextManager[Operation]:
         """Record the ``with`` block as a write.  ``key`` and ``function`` are for ``export``."""
-        return _Block(self._record(function, key, value, is_write=True))
+        block = _Block(self._record(function, key, value, is_write=True))
+        expect_use(block, self._journal, never_entered("history.write(…)", "with"))
+        return block
 
     def read(self, *, key: Any = None, function: str = "read") -> AbstractContextManager[Operation]:
         """Record the ``with`` block as a read.  Assign its result to the operation's ``value``."""
-        return _Block(self._record(function, key, None, is_write=False))
+        block = _Block(self._record(function, key, None, is_write=False))
+        expect_use(block, self._journal, never_entered("history.read(…)", "with"))
+        return block
 
     @contextlib.contextmanager
     def _record(
@@ -164,12 +169,14 @@ class _Block:
         self._recording = recording
 
     def __enter__(self) -> Operation:
+        mark_used(self)
         return self._recording.__enter__()
 
     def __exit__(self, *exception: Any) -> bool | None:
         return self._recording.__exit__(*exception)
 
     async def __aenter__(self) -> None:
+        mark_used(self)
         raise UsageError("history: use 'with' instead of 'async with'; the block can still await")
 
     async def __aexit__(self, *exception: object) -> None:

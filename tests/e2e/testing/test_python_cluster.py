@@ -234,8 +234,6 @@ async def test_usage_errors_are_reported(running: Cluster) -> None:
             raise LookupError("the test fails")
     note = "(active fault: cut('node-0', one_way=True))"
     assert failed.value.__notes__ == [note]
-    with pytest.warns(RuntimeWarning, match=r"cluster.cut\(…\) had no effect"):
-        running.cut("node-0")
     with pytest.raises(UsageError, match="loss must be between 0 and 100 percent, got 200"):
         running.impair("node-0", loss=200)
     wrong = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bad"}, "spec": {}}

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import copy
-import warnings
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import pytest
 
 import podwire
+from podwire import PodwireError
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.testing.polling import poll_blocking
+from podwire.testing.polling import DaemonDownError, poll_blocking
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
@@ -34,42 +34,32 @@ def all_up(sessions: tuple[Any, ...]) -> bool:
     "daemon",
     [on("calico", "bird"), on("flannel", "flanneld"), on("gossip", "gossip"), on("weave", "weave")],
 )
-async def test_a_check_that_passes_for_lack_of_a_daemon_warns_once(
+async def test_a_check_cannot_pass_for_lack_of_a_daemon(
     podwire_cluster: Cluster, daemon: str
 ) -> None:
     cluster, node = podwire_cluster, podwire_cluster.node("node-0")
-    async with cluster.crash(f"node-0/{daemon}"):
-        with warnings.catch_warnings(record=True) as seen:
-            warnings.simplefilter("always")
-            for _ in range(3):
-                await cluster.until(node.sessions, all_up)
-            assert all(each.up for each in await node.sessions("node-1"))
-            assert all(each.via for each in await node.routes("192.0.2.0/24"))
-    for warning, getter in zip(seen, ("sessions", "sessions", "routes"), strict=True):
-        text = str(warning.message)
-        assert text.startswith(__file__)
-        assert f"{getter}() is empty, and node-0/{daemon} is not running" in text
+    is_down = f"node-0/{daemon} is not running"
+    async with cluster.crash(f"node-0/{daemon}", may_miss=True):
+        for read in (node.sessions(), node.sessions("node-1"), node.routes("192.0.2.0/24")):
+            with pytest.raises(PodwireError, match=is_down):
+                await read
+        assert await node.routes(), "the kernel keeps its routes"
+        with pytest.raises(TimeoutError, match=f"the last read has failed: sessions: {is_down}"):
+            await cluster.until(node.sessions, all_up, timeout=1)
+        waiting = asyncio.create_task(
+            cluster.until(node.sessions, lambda found: found and all_up(found), timeout=120)
+        )
+        await asyncio.sleep(1)
+        assert not waiting.done()
+    assert "node-1" in [each.peer for each in await waiting]
 
 
-@pytest.mark.podwire(network="calico")
-async def test_a_check_that_expects_no_session_does_not_warn(podwire_cluster: Cluster) -> None:
-    cluster, node = podwire_cluster, podwire_cluster.node("node-0")
-    with warnings.catch_warnings(record=True) as seen:
-        warnings.simplefilter("always")
-        assert all_up(await node.sessions("node-0"))
-        async with cluster.crash("node-0/bird"):
-            await cluster.until(node.sessions, lambda found: not any(each.up for each in found))
-            empty = await cluster.until(node.sessions, lambda found: not found)
-            assert empty == copy.deepcopy(empty) == ()
-            for unmet in (
-                lambda found: found and all_up(found),
-                lambda found: [each.peer for each in found] == ["node-1"],
-            ):
-                with pytest.raises(TimeoutError, match=r"last value: \(\)"):
-                    await cluster.until(node.sessions, unmet, timeout=0.1)
-        assert seen == []
-        poll_blocking(lambda: empty, all_up, 1)
-        assert len(seen) == 1
+def test_the_blocking_until_waits_for_a_daemon() -> None:
+    read = mock.Mock(side_effect=[DaemonDownError("bird is not running"), ("session",)])
+    assert poll_blocking(read, bool, 30) == ("session",)
+    read.side_effect = DaemonDownError("bird is not running")
+    with pytest.raises(TimeoutError, match="the last read has failed: bird is not running"):
+        poll_blocking(read, bool, 0.01)
 
 
 async def ready_address(cluster: Cluster, name: str) -> str:

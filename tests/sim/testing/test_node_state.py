@@ -86,8 +86,8 @@ async def test_a_lease_lasts_only_while_it_is_renewed(podwire_cluster: Cluster) 
         await podwire_cluster.until(node.subnets, lambda found: found[0].expires_in > 8)
         assert events == []
         async with podwire_cluster.crash("node-1/flanneld"):
-            assert await node.sessions() == ()
             await podwire_cluster.until(lambda: [e for e in events if e.kind == "subnet"])
+            assert await node.subnets() == ()
         await podwire_cluster.until(node.subnets)
     changes = [(each.state, each.prefix) for each in events if each.kind == "subnet"]
     assert changes == [("removed", lease.prefix), ("added", lease.prefix)]

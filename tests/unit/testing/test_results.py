@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import warnings
-
 import pytest
 
-from podwire import Completed, Matrix, PodwireError, Trace
+from podwire import Completed, FlowResult, Matrix, PodwireError, Reachability, Trace, Verdict
 from podwire.testing.commands import MAX_QUOTED_OUTPUT, check_exit_code
 
 
@@ -14,23 +12,22 @@ def matrix(result: str) -> Matrix:
     return Matrix(("a",), ("b",), {"a": {"b": result}})
 
 
+def flow(verdict: Verdict) -> FlowResult:
+    return FlowResult("default", "a", "b:80", "tcp", "open", verdict, "")
+
+
 @pytest.mark.parametrize(
-    ("good", "failed", "attribute"),
+    ("good", "failed"),
     [
-        (Completed(0, "", ""), Completed(1, "", ""), "exit_code"),
-        (Trace(True, (), "", ""), Trace(False, (), "", ""), "delivered"),
-        (matrix("ok"), matrix("partial"), "ok"),
+        (Completed(0, "", ""), Completed(1, "output", "")),
+        (Trace(True, (), "", ""), Trace(False, (), "", "")),
+        (matrix("ok"), matrix("partial")),
+        (flow("open"), flow("blocked")),
+        (Reachability(flows=(flow("open"),)), Reachability(flows=(flow("blocked"),))),
     ],
 )
-def test_only_a_failed_result_warns_and_both_are_true(
-    good: object, failed: object, attribute: str
-) -> None:
-    with warnings.catch_warnings(action="error"):
-        assert good
-    with pytest.warns(RuntimeWarning, match=rf"test its \.{attribute} instead") as shown:
-        assert failed
-    assert [each.filename for each in shown] == [__file__]
-    assert hasattr(failed, attribute)
+def test_the_truth_of_a_result_is_its_verdict(good: object, failed: object) -> None:
+    assert (bool(good), bool(failed)) == (True, False)
 
 
 def test_a_failed_command_is_quoted_with_the_end_of_its_output() -> None:

@@ -44,11 +44,6 @@ def test_wrong_arguments_raise_type_error_at_the_call() -> None:
         SyncCluster().mtu("node-0")
 
 
-def test_a_fault_without_with_causes_a_warning() -> None:
-    with pytest.warns(RuntimeWarning, match=r"had no effect: use 'with cluster\.cut"):
-        SyncCluster().cut("a", "b")
-
-
 def test_calls_and_blocks_run_in_the_background_thread() -> None:
     steps: list[Any] = []
 

@@ -99,7 +99,7 @@ class PolicyChange:
 
 @dataclass(frozen=True)
 class FlowResult:
-    """The answer for one flow, in a ``Reachability``.
+    """The answer for one flow, in a ``Reachability``.  It is true if it is ``ok``.
 
     ``expected`` is "" for a flow without an expectation.  ``before`` is its verdict in the base.
     ``is_still_unknown`` is true if it is unknown in both states, for unchanged reasons.
@@ -129,3 +129,6 @@ class FlowResult:
             return self.verdict == "open" or self._is_unenforced
         wanted = self.expected or self.before or "open"
         return self.verdict == wanted and self.verdict != "unknown"
+
+    def __bool__(self) -> bool:
+        return self.ok

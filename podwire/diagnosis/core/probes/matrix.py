@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.views.objects import container_ports, endpoints_of, ports_of
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.base.truth_tests import warn_of_truth_test
 from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:
@@ -49,7 +48,8 @@ class Matrix:
     ``results[source][target]`` is ``ok``, ``partial`` (only some probes were answered),
     ``refused``, ``unreachable``, ``timeout``, or ``not-sent``.  The names in ``sources`` and
     ``targets`` are valid arguments of ``Cluster.trace``.  ``notes`` lists what was not probed.
-    ``str()`` returns the table that ``podwire trace --matrix`` prints.
+    ``str()`` returns the table that ``podwire trace --matrix`` prints.  The matrix is true if
+    it is ``ok``.
     """
 
     sources: tuple[str, ...]
@@ -62,13 +62,8 @@ class Matrix:
         """Whether every source reaches every target."""
         return _distinct_results(self) <= {"ok"}
 
-    def _is_success(self) -> bool:
-        return self.ok
-
     def __bool__(self) -> bool:
-        if not self._is_success():
-            warn_of_truth_test("the matrix has failed probes", ".ok")
-        return True
+        return self.ok
 
     def __str__(self) -> str:
         lines = [*_table(self), _legend(self)]
