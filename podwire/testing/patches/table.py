@@ -38,7 +38,7 @@ _CERTIFICATES: Final = "checks the dates of certificates by the virtual clock to
 _SHARED: Final = "makes a shared client replace the pooled connection of another pod"
 _NATIVE: Final = "rejects a client whose C code would use the host's network"
 _LOADING: Final = "checks the network calls of native code that is loaded later"
-_CHILDREN: Final = "warns that a process is not in the pod, or rejects it in virtual time"
+_CHILDREN: Final = "rejects a process, which would not be in the pod"
 _ERRORS: Final = "reports the unhandled exceptions of served code"
 _SIGNALS: Final = "keeps the signals of served code and of the test process apart"
 _ACCOUNT: Final = "gives each pod its own in-cluster configuration"
@@ -76,8 +76,9 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
         "asyncio.BaseEventLoop: _run_once": "makes sys.exit() end the container, not the test",
         "asyncio.BaseEventLoop: create_task call_exception_handler": _ERRORS,
-        "asyncio.BaseEventLoop: subprocess_exec subprocess_shell connect_read_pipe "
-        "connect_write_pipe sock_recvfrom sock_sendto": "reports what virtual time rejects",
+        "asyncio.BaseEventLoop: subprocess_exec subprocess_shell": _CHILDREN,
+        "asyncio.BaseEventLoop: connect_read_pipe connect_write_pipe "
+        "sock_recvfrom sock_sendto": "reports what virtual time rejects",
         "asyncio.BaseEventLoop: _thread_id": "closes the event loop of a crashed thread",
         "asyncio.Lock: __setattr__": _HOLDINGS,
         "asyncio.Semaphore: acquire __aenter__ release": _HOLDINGS,
@@ -126,7 +127,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "atexit: register unregister": "runs a pod's exit handlers when the pod exits",
         "os: stat": f"{_ACCOUNT}, and {_ACCESSES}",
         "os._Environ: __getitem__ __setitem__ __delitem__ __iter__ __len__": _VARIABLES,
-        "subprocess.Popen: __init__": _VARIABLES,
+        "subprocess.Popen: __init__": f"{_CHILDREN}, or hides the kubeconfig from it",
         "ssl.SSLContext: load_verify_locations": _ACCOUNT,
         # In the forks of a search.
         "os: lstat access": _ACCESSES,

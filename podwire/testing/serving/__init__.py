@@ -10,7 +10,7 @@ container, which has separate thread pools, signal handlers, variables and in-cl
 
 - While a ``serve`` block is open, ``network`` wraps the event loop and the socket module, and
   dispatches on that variable.  ``base/cpython/native_calls.py`` reports the network calls of C
-  libraries, which draw a warning, or an error where ``strictness`` requires one.
+  libraries, which are rejected, as are child processes.
 - ``files`` keeps the file locks and SQLite connections of instances apart.  It releases them
   together with the files of C libraries, which it finds at each switch between instances.
 - ``interpreter_exit`` keeps the exit handlers of packages away from a crashed pod's files.

@@ -17,7 +17,6 @@ from podwire.testing.instances.ownership import held_by_the_living
 from podwire.testing.instances.waiters import end_task, remove_task_waiter
 from podwire.testing.serving import files, interpreter_exit, stragglers, unix_sockets
 from podwire.testing.serving.crash_hooks import detach_finalizers
-from podwire.testing.serving.network.processes import check_survivors
 from podwire.testing.serving.shared_clients import forget_tasks, release_task_locks
 from podwire.testing.serving.threads import end_threads
 from podwire.testing.simulation.membership import THREAD
@@ -41,7 +40,6 @@ def abandon(instance: Instance, program: object, sockets: list[Any]) -> asyncio.
 
     Returns a future that is done when its threads have ended and its locks are free.
     """
-    check_survivors(instance)
     transports = [each for each in sockets if hasattr(each, "report_loss")]
     roots = [program, *(each.get_protocol() for each in transports)]
     # Only weak references may lead to a waiting task.

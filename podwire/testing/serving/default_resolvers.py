@@ -10,7 +10,7 @@ import sys
 import traceback
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.testing.serving.network.errors import warn_once
+from podwire.testing.serving.network.errors import rejected
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -33,7 +33,11 @@ def note_reader(instance: Instance) -> None:
 
 
 def warn_of_foreign_resolvers(instance: Instance) -> None:
-    """Warn if a starting pod would get a default resolver with other settings than its own."""
+    """Do nothing."""
+
+
+def check_default_resolver(instance: Instance) -> None:
+    """Raise UsageError if the caller is a default resolver with other settings than its pod's."""
     text = instance.resolver_files.get(RESOLV_CONF)
     for name in MODULES:
         resolver = getattr(sys.modules.get(name), "default_resolver", None)
@@ -44,13 +48,19 @@ def warn_of_foreign_resolvers(instance: Instance) -> None:
             is_foreign = creators_text != text
         else:
             creator, is_foreign = "the test's process", not _has_server_of(resolver, text)
-        if is_foreign:
-            warn_once(
+        if is_foreign and _is_called_by(resolver):
+            raise rejected(
                 instance,
-                f"shares dnspython's default resolver, which {creator} has configured, so "
-                f"{name}.resolve() ignores this pod's {RESOLV_CONF}: create a {name}.Resolver() "
-                "in the pod, or use run()",
+                f"dnspython's default resolver, which {creator} has configured without this "
+                f"pod's {RESOLV_CONF}",
+                f"create a {name}.Resolver() in the pod",
             )
+
+
+def _is_called_by(resolver: object) -> bool:
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    methods = (each for each in frames if each.f_globals.get("__name__") in MODULES)
+    return any(each.f_locals.get("self") is resolver for each in methods)
 
 
 def _has_server_of(resolver: Any, resolv_conf: str) -> bool:

@@ -7,20 +7,18 @@ that runs only once.
 
 from __future__ import annotations
 
-import contextlib
 import functools
-import inspect
 import os
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.testing.instances.instance import CURRENT, in_pods, outside_pods
+from podwire.testing.instances.instance import CURRENT
 from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.serving import audit, loaded_settings
 from podwire.testing.serving.callers import module_being_imported, served_frames
 from podwire.testing.serving.network.errors import rejected
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator, Mapping
+    from collections.abc import Iterator
 
     from podwire.testing.instances.instance import Instance
 
@@ -44,8 +42,11 @@ def _get(original: Hook, environ: Any, key: object) -> Any:
     elif setting := loaded_settings.inherited(instance, name):
         value = setting.value
     else:
-        loaded_settings.warn_if_missed(instance, name)
-        return original(environ, key)
+        try:
+            return original(environ, key)
+        except KeyError as error:
+            loaded_settings.explain_missing(instance, name, error)
+            raise
     if value is None:
         raise KeyError(key)
     return environ.decodevalue(os.fsencode(value))
@@ -75,7 +76,7 @@ def _delete(original: Hook, environ: Any, key: object) -> None:
     if key not in environ:
         raise KeyError(key)
     name = _name(environ, key)
-    if _is_shared(instance, name) and name not in changes_of(instance):
+    if _is_shared(instance, name) and name not in _changes_of(instance):
         original(environ, key)
     else:
         instance.changed_variables[name] = None
@@ -115,44 +116,13 @@ def _keys(original: Hook, environ: Any) -> Iterator[Any]:
     return iter(keys)
 
 
-def changes_of(instance: Instance) -> dict[str, str | None]:
+def _changes_of(instance: Instance) -> dict[str, str | None]:
     """Return the variables that an instance has set or inherited; None for deleted ones."""
     changes = instance.changed_variables.copy()
     for name in loaded_settings.names():
         if name not in changes and (setting := loaded_settings.inherited(instance, name)):
             changes[name] = setting.value
     return changes
-
-
-@contextlib.contextmanager
-def exported(instance: Instance) -> Generator[None]:
-    """Pass an instance's changes to the programs that the block starts without ``subprocess``."""
-    changes = changes_of(instance)
-    _export(changes)
-    try:
-        yield
-    finally:
-        _export({name: outside_pods().run(os.environ.get, name) for name in changes})
-
-
-def _export(variables: Mapping[str, str | None]) -> None:
-    for name, value in variables.items():
-        if value is None:
-            os.unsetenv(name)
-        else:
-            os.putenv(name, value)
-
-
-def _start_subprocess(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> None:
-    """Pass the pod's changes to a subprocess, which otherwise inherits the host's variables."""
-    if not changes_of(instance):
-        original(*args, **options)
-        return
-    call = inspect.signature(original).bind(*args, **options)
-    if call.arguments.get("env") is None:
-        inherited = set(os.environ) - (instance.variables.keys() - instance.changed_variables)
-        call.arguments["env"] = {name: os.environ[name] for name in inherited}
-    original(*call.args, **call.kwargs)
 
 
 ENVIRONMENT: Final = PatchSet(
@@ -162,7 +132,6 @@ ENVIRONMENT: Final = PatchSet(
         "os._Environ: __delitem__": _delete,
         "os._Environ: __iter__": _keys,
         "os._Environ: __len__": lambda _, environ: sum(1 for _ in environ),
-        "subprocess.Popen: __init__": in_pods(_start_subprocess),
     },
     prepare=_guard_clearing,
 )

@@ -29,11 +29,11 @@ import types
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.files.descriptors import open_paths
-from podwire.testing.instances.errors import is_users, warn
+from podwire.testing.instances.errors import is_users
 from podwire.testing.instances.ownership import is_process_wide
 from podwire.testing.patches.installer import assign
 from podwire.testing.serving.files import descriptors
-from podwire.testing.serving.network.errors import RUN, owner_name
+from podwire.testing.serving.network.errors import LOG, RUN, owner_name
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -198,8 +198,12 @@ def _audit(living: tuple[str, ...], events: frozenset[str], event: str, args: An
     # Such as the archive of the test's own log file, and the bytecode of a late import.
     if path.startswith(living) or "__pycache__" in path:
         return
-    warn(
-        f"An exit handler of {package} changes {path}, possibly on behalf of "
-        f"{_USED_PACKAGES.pop(package)}, which has crashed. The handler serves the whole process. "
-        f"If that matters, {RUN}"
+    # No test is left that a warning could fail, and raising one would cut the handler short.
+    LOG.warning(
+        "An exit handler of %s changes %s, possibly on behalf of %s, which has crashed. The "
+        "handler serves the whole process. If that matters, %s",
+        package,
+        path,
+        _USED_PACKAGES.pop(package),
+        RUN,
     )

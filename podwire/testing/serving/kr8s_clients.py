@@ -19,10 +19,10 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.testing.instances.instance import CURRENT, outside_pods
+from podwire.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.testing.patches.import_hook import ImportHook
 from podwire.testing.patches.installer import assign
-from podwire.testing.serving.network.errors import RUN, warn_once
+from podwire.testing.serving.network.errors import RUN, fail_once
 from podwire.testing.simulation.membership import member_of
 
 if TYPE_CHECKING:
@@ -38,6 +38,10 @@ NO_ARGUMENTS: Final = dict.fromkeys(("url", "kubeconfig", "serviceaccount", "nam
 _OWNERS: Final[weakref.WeakKeyDictionary[Any, weakref.ref[Instance] | None]] = (
     weakref.WeakKeyDictionary()
 )
+# The workload of that instance, whose replicas and restarts have one service account.
+_WORKLOADS: Final[weakref.WeakKeyDictionary[Any, str]] = weakref.WeakKeyDictionary()
+# The instances that have sent requests from the background thread.
+_RUNNER_USERS: Final[weakref.WeakSet[Instance]] = weakref.WeakSet()
 # The cache refers to its clients only weakly.
 _DISPATCHERS: Final[weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, Any]] = (
     weakref.WeakKeyDictionary()
@@ -77,7 +81,7 @@ def is_shared_thread(new: threading.Thread) -> bool:
 def start_shared_thread(start: Callable[[threading.Thread], None], new: threading.Thread) -> None:
     """Start such a thread outside all pods and simulations, because it outlives them."""
     if new.name == RUNNER_THREAD:
-        _warn_in_virtual_time()
+        _check_real_time()
         _prepare_new_runner(new)
     with member_of(None):
         outside_pods().run(start, new)
@@ -88,18 +92,22 @@ def is_runner() -> bool:
     return threading.current_thread().name == RUNNER_THREAD
 
 
-def warn_of_frozen_runner(instance: Instance) -> None:
-    """Warn that the background thread stops for a frozen instance."""
-    warn_once(
-        instance,
-        "is frozen in a call of kr8s's synchronous API, which also stops such calls of other pods "
-        f"and of the test: use kr8s.asyncio, or {RUN}",
-    )
+def check_frozen_runner(instance: Instance) -> None:
+    """Fail the test if the background thread, which a frozen instance stops, has other work."""
+    loop: Any = asyncio._get_running_loop()
+    callers = [each._context.get(CURRENT) for each in list(getattr(loop, "_ready", ()))]
+    callers += [each for each in list(_RUNNER_USERS) if each.state is State.RUNNING]
+    if any(each is not instance for each in callers):
+        fail_once(
+            instance,
+            "is frozen in a call of kr8s's synchronous API, which also stops such calls of other "
+            f"pods and of the test: use kr8s.asyncio, or {RUN}",
+        )
 
 
-def _warn_in_virtual_time() -> None:
+def _check_real_time() -> None:
     if (instance := CURRENT.get()) is not None and isinstance(instance.loop, SimLoop):
-        warn_once(
+        fail_once(
             instance,
             "uses kr8s's synchronous API, whose background thread does not work in virtual time: "
             f"use kr8s.asyncio, or use real time, or {RUN}",
@@ -126,20 +134,21 @@ def _prepare_runner() -> None:
 
 
 def note_request() -> None:
-    """If kr8s is sending a request, record its client's owner, and warn if pods share it."""
+    """If kr8s is sending a request, record its client's owner, and fail if programs share it."""
     if "kr8s" not in sys.modules or (client := _calling_client()) is None:
         return
     user = CURRENT.get()
     owner = _OWNERS.setdefault(client, _reference(user))
+    if user is None or owner is None:  # the address of the test's client is rejected
+        return
     if is_runner():
-        _warn_in_virtual_time()
-    # The test's client draws the warning about an entrance.
-    if user is not None and owner is not None and owner() is not user:
-        warn_once(
+        _check_real_time()
+        _RUNNER_USERS.add(user)
+    if (workload := _WORKLOADS.setdefault(client, user.workload)) != user.workload:
+        fail_once(
             user,
-            "shares a kr8s client, and so its token and connections, with another pod or with its "
-            "predecessor: call kr8s's api() without arguments whenever the program starts, or "
-            f"{RUN}",
+            f"shares a kr8s client, and so its token, with {workload}: call kr8s's api() without "
+            f"arguments whenever the program starts, or {RUN}",
         )
 
 

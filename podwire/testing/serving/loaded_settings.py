@@ -3,8 +3,8 @@
 A *loader* is a function that a cache or a flag keeps from running again.  Each real process would
 run it, but pods share that cache or flag, so only the first one does.  Later instances therefore
 inherit what it has set, also in later tests.  Code that runs in each instance is not a loader, and
-its variables stay private, such as one that only the leader sets.  A loader can be overlooked, so a
-replica that misses such a variable gets a warning.
+its variables stay private, such as one that only the leader sets.  A loader can be overlooked, so
+the ``KeyError`` of a replica that misses such a variable gets a note.
 
 Podwire recognizes a cache decorator, and a function that tests a shared variable, attribute or
 container and also changes it.  The test can be a condition or a clause such as ``except KeyError``,
@@ -20,9 +20,9 @@ import weakref
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.testing.instances.instance import outside_pods
-from podwire.testing.serving import control_flow, strictness
+from podwire.testing.serving import control_flow
 from podwire.testing.serving.callers import awaiting_frames, is_installed, served_frames
-from podwire.testing.serving.network.errors import warn_once
+from podwire.testing.serving.network.errors import rejected
 
 if TYPE_CHECKING:
     from types import CodeType, FrameType
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 # The most recent variables, and the most recent workloads for each, that are remembered.
 MAX_VARIABLES: Final = 10_000
 MAX_WORKLOADS: Final = 100
+# The standard library's functions between a read of one variable and its hook.
+LOOKUPS: Final = ("get", "getenv")
 
 
 class Setting(NamedTuple):
@@ -84,7 +86,7 @@ def note_change(instance: Instance, name: str, value: str | None) -> None:
 def inherited(instance: Instance, name: str) -> Setting | None:
     """Return the setting that applies to the caller's read of a variable that it has not set."""
     by_workload = _SETTINGS.get(name, {}).copy()
-    if not by_workload or strictness.is_strict():
+    if not by_workload:
         return None
     workload = instance.workload if instance.workload in by_workload else list(by_workload)[-1]
     setting = by_workload[workload]
@@ -96,34 +98,26 @@ def inherited(instance: Instance, name: str) -> Setting | None:
     is_foreign = workload != instance.workload
     if _is_repeating(setting, frames) or (is_foreign and _is_setting_default(frames)):
         return None
-    if is_foreign:
-        warn_once(
+    if is_foreign and _is_unrelated_read(setting.loader, frames):
+        raise rejected(
             instance,
-            f"inherits the environment variables that {setting.loader.co_qualname}() has set in "
-            f"{workload}, because that function runs only once for all pods. If this program does "
-            f"not call it, set {strictness.VARIABLE}=1",
+            f"the environment variable {name!r}, which {setting.loader.co_qualname}() has set in "
+            f"{workload}, because that function runs only once for all pods, and this program may "
+            "never call it",
+            "call it before the serve block",
         )
     return setting
 
 
-def warn_if_missed(instance: Instance, name: str) -> None:
-    """Warn if the caller reads an unset variable, and has skipped the code that sets it."""
+def explain_missing(instance: Instance, name: str, error: KeyError) -> None:
+    """Add a note if the caller misses a variable that another instance has set."""
     places = _PRIVATE.get((name, instance.workload))
-    if places is None or _value_of_test(name) is not None or strictness.is_strict():
-        return
-    frames = served_frames()
-    lines = {frame.f_code: frame.f_lineno for frame in frames}
-    distances = [line - lines[code] for code, line in reversed(places) if code in lines]
-    # The outermost function in which the two stacks differ decides.
-    is_still_ahead = bool(distances) and next(filter(None, distances), 0) >= 0
-    if is_still_ahead or _is_setting_default(frames):
+    if places is None:
         return
     code, line = next((each for each in places if not is_installed(each[0].co_filename)), places[0])
-    warn_once(
-        instance,
-        f"reads the unset environment variable {name!r}, which another instance has set at "
-        f"{code.co_filename}:{line}. If that code runs only once for each process, call it before "
-        "the serve block",
+    error.add_note(
+        f"Another instance of the program has set this variable at {code.co_filename}:{line}. If "
+        "that code runs only once for each process, call it before the serve block."
     )
 
 
@@ -150,6 +144,19 @@ def _find_loader(frames: list[FrameType]) -> FrameType | None:
 def _is_repeating(setting: Setting, frames: list[FrameType]) -> bool:
     """Return whether the caller runs the loader again, and has not passed the change yet."""
     return any(each.f_code is setting.loader and each.f_lineno <= setting.line for each in frames)
+
+
+def _is_unrelated_read(loader: CodeType, frames: list[FrameType]) -> bool:
+    """Return whether the user's code reads one variable, and nothing links it to the loader."""
+    readers = [each for each in frames if each.f_code.co_name not in LOOKUPS]
+    if not readers or is_installed(readers[0].f_code.co_filename):
+        return False  # libraries search the whole environment, as for proxies
+    return not any(
+        each.f_code.co_filename == loader.co_filename
+        or loader.co_name in each.f_code.co_names
+        or loader.co_name in each.f_globals
+        for each in readers
+    )
 
 
 def _is_setting_default(frames: list[FrameType]) -> bool:

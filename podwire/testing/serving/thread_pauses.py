@@ -32,7 +32,7 @@ def pause_if_stopped() -> None:
         if kr8s_clients.is_runner():
             if instance.state is State.DEAD:
                 return  # other pods need this thread, and the call fails on its closed socket
-            kr8s_clients.warn_of_frozen_runner(instance)
+            kr8s_clients.check_frozen_runner(instance)
         if instance.is_unwinding or instance.loop.is_closed():
             raise killed_thread()
         if THREAD.simulation is not None:

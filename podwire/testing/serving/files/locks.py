@@ -5,8 +5,7 @@ They are only recorded, to be released when their holder dies.
 
 POSIX record locks belong to a process, so a table decides among the pods.  On Linux, each pod also
 takes its ranges as OFD locks on a private descriptor, which excludes the test and other processes.
-Elsewhere the process takes them, which excludes only other processes.  The record locks of
-``pid_files`` do not exclude other pods.
+Elsewhere the process takes them, which excludes only other processes.
 
 No call blocks in the kernel: a blocking call repeats the non-blocking one.
 """
@@ -19,13 +18,13 @@ import math
 import os
 import threading
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.descriptors import DESCRIPTORS
 from podwire.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.files import descriptors, pid_files
+from podwire.testing.serving.files import descriptors
 from podwire.testing.serving.files.descriptors import FileId, file_id
 from podwire.testing.serving.files.lock_requests import MAX_ARGUMENT, Request, os_error
 from podwire.testing.serving.files.ranges import Lock, RecordLocks
@@ -45,6 +44,10 @@ with contextlib.suppress(ImportError):
 # How long the event loop waits for a lock that a thread or another process holds.
 MAX_LOOP_WAIT_S: Final = 30.0
 IN_A_THREAD: Final = "wait for it in a thread, for example with asyncio.to_thread"
+SHARED_FILE: Final = (
+    "Another pod has locked this file, and served pods share all files. If each real pod would "
+    "have its own, as with a pid file, put the pod's name into the path."
+)
 
 
 @dataclass
@@ -270,18 +273,17 @@ def _set_record(
     def attempt() -> None:
         holder = _holder(instance, identity)
         records = _FILES[identity].records
-        if request.kind != fcntl.F_UNLCK and (held := records.conflict(wanted)):
-            if pid_files.resolve_conflict(instance, number, cast("Instance", held.owner)):
-                return
+        if request.kind != fcntl.F_UNLCK and records.conflict(wanted):
             is_deadlock = blocks and _would_deadlock(identity, wanted)
-            raise os_error(errno.EDEADLK if is_deadlock else errno.EAGAIN)
+            error = os_error(errno.EDEADLK if is_deadlock else errno.EAGAIN)
+            error.add_note(SHARED_FILE)
+            raise error
         mirror = _mirror(holder, number)
         original(mirror, fcntl.F_OFD_SETLK if holder.owns_mirror else fcntl.F_SETLK, absolute)
         if request.kind == fcntl.F_UNLCK:
             records.remove(instance, wanted.start, wanted.end)
         else:
             records.add(wanted)
-            pid_files.note_acquired(instance, number)
 
     if blocks:
         _WAITING[threading.get_ident()] = (identity, wanted)
@@ -311,8 +313,6 @@ def _get_record(original: Hook, instance: Instance, number: int, request: Reques
     with _MUTEX:
         holder = _holder(instance, identity)
         if held := _FILES[identity].records.conflict(wanted):
-            if pid_files.resolve_conflict(instance, number, cast("Instance", held.owner)):
-                return request._replace(kind=fcntl.F_UNLCK)
             kind = fcntl.F_WRLCK if held.is_exclusive else fcntl.F_RDLCK
             return Request.of_range(kind, held.start, held.end)._replace(pid=os.getpid())
         mirror = _mirror(holder, number)

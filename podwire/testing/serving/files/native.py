@@ -3,13 +3,13 @@
 The kernel would also close them.  Here, the library still knows their numbers, and may keep a table
 of its open files, as lmdb does.  Only its destructors can update both, and they must not run: they
 complete files, start background flushes, and unmap memory that other code still reads.  So the
-files stay open, and each one that a crashed instance could write draws a warning.
+files stay open, and each one that a crashed instance could write fails the test.
 
 A file is native if Python has not opened it.  It belongs to the instances that were executing when
 its descriptor appeared, which is checked at each switch between instances.
 
 In real time, the threads of several pods can run concurrently.  A file that appears then keeps its
-locks until all of these pods have stopped, and the warning names the others.
+locks until all of these pods have stopped, and the error names the others.
 
 A file that a library's background thread opens, or the test while a pod's thread runs, may be
 attributed to a pod that happens to be running.
@@ -35,7 +35,7 @@ from podwire.testing.instances import activity, freezer
 from podwire.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.testing.serving.files import descriptors, locks
 from podwire.testing.serving.files.new_descriptors import NewDescriptors
-from podwire.testing.serving.network.errors import RUN, warn_once
+from podwire.testing.serving.network.errors import RUN, fail_once
 
 if TYPE_CHECKING:
     import asyncio
@@ -154,7 +154,7 @@ descriptors.BEFORE_CLOSE.append(_before_python_closes)
 
 
 def release(instance: Instance) -> None:
-    """Release the locks of a dead instance; warn of the files that a crashed one could write."""
+    """Release the locks of a dead instance; report the files that a crashed one could write."""
     _find_new_files()
     for number, file in _FILES.copy().items():
         if instance in file.owners and number not in _OF_PYTHON:
@@ -183,7 +183,7 @@ def _release_file(instance: Instance, number: int, file: _File) -> None:
             "the restarted pod, or fail to open it again"
         )
     problem = f"has crashed, but native code keeps {path} open"
-    warn_once(instance, f"{problem}. {effect}. To test its recovery, {RUN}")
+    fail_once(instance, f"{problem}. {effect}. To test its recovery, {RUN}")
 
 
 def _path_of(number: int) -> str:

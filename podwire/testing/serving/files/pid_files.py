@@ -13,10 +13,6 @@ import weakref
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.files.descriptors import open_path
-from podwire.testing.serving import strictness
-from podwire.testing.serving.network.errors import warn_once
-
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
 
@@ -52,29 +48,3 @@ def end_start(instance: Instance, *, has_failed: bool) -> bool:
     if was_over or start.refused is None or len(start.privacy) >= MAX_FILES:
         return False
     return start.privacy.setdefault(start.refused, has_failed)
-
-
-def note_acquired(instance: Instance, number: int) -> None:
-    """Forget the refusal of a lock that was busy only for a while."""
-    start = _STARTS.get(instance)
-    if start and start.refused and not start.is_over and start.refused == open_path(number):
-        start.refused = None
-
-
-def resolve_conflict(instance: Instance, number: int, holder: Instance) -> bool:
-    """Return whether an instance may ignore another pod's lock; warn, or record the refusal."""
-    if (start := _STARTS.get(instance)) is None or strictness.is_strict():
-        return False
-    path = open_path(number)
-    if not start.privacy.get(path):
-        if start.is_first or _STARTS.get(holder, start).privacy.get(path):
-            start.refused = path
-        return False
-    warn_once(
-        instance,
-        f"locks {path}, which another pod has locked too. The program did not start without the "
-        "lock, so Podwire started it again. Both now get the lock, because each real pod would "
-        "have its own pid file, but they share its content. Put the pod's name into the path, or "
-        f"set {strictness.VARIABLE}=1 if the file is on a shared volume",
-    )
-    return True

@@ -7,17 +7,15 @@ Each belongs to the code that has executed its statement or opened it.
 from __future__ import annotations
 
 import gc
-import logging
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.instance import CURRENT, outside_pods
-from podwire.testing.serving.network.errors import RUN, owner_name
+from podwire.testing.serving.network.errors import RUN, fail_once
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
 
-LOG: Final = logging.getLogger("podwire")
 _OWNERS: Final[weakref.WeakKeyDictionary[Any, weakref.ref[Instance]]] = weakref.WeakKeyDictionary()
 
 
@@ -53,10 +51,9 @@ def _finish(instance: Instance, reader: Any) -> None:
             sqlite3.Cursor.execute(reader, "")  # resets its statement, and leaves it usable
     except sqlite3.Error as error:
         if "closed database" not in str(error):
-            LOG.warning(
-                "%s has crashed, but its unfinished SQLite query keeps its lock: %s. Open the "
-                "connection in the served code, with sqlite3.connect, or %s",
-                owner_name(instance),
-                str(error).rstrip("."),
-                RUN,
+            fail_once(
+                instance,
+                "has crashed, but its unfinished SQLite query keeps its lock: "
+                f"{str(error).rstrip('.')}. Open the connection in the served code, with "
+                f"sqlite3.connect, or {RUN}",
             )

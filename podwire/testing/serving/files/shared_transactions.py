@@ -6,7 +6,6 @@ directly.  Others may use it too, so the hooks record who has begun or added to 
 
 from __future__ import annotations
 
-import logging
 import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -14,12 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.testing.instances.instance import CURRENT, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.serving.files import bound_methods, shared_readers
-from podwire.testing.serving.network.errors import owner_name
+from podwire.testing.serving.network.errors import RUN, fail_once
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
 
-LOG: Final = logging.getLogger("podwire")
 # The references to a connection that the program has dropped: ours, and the argument of the count.
 _OWN_REFERENCES: Final = 2
 
@@ -126,22 +124,21 @@ def _roll_back(instance: Instance, transaction: _Transaction) -> None:
 
     connection = transaction.connection
     if transaction.writers:
-        _warn(instance, "the test or another pod has written in the same transaction")
+        _report(instance, "the test or another pod has written in the same transaction")
         return
     try:
         sqlite3.Connection.rollback(connection)
         if connection.in_transaction and getattr(connection, "autocommit", None) is True:
             sqlite3.Connection.execute(connection, "ROLLBACK")
     except sqlite3.Error as error:
-        _warn(instance, str(error).rstrip("."))
+        _report(instance, str(error).rstrip("."))
 
 
-def _warn(instance: Instance, reason: str) -> None:
-    LOG.warning(
-        "%s has crashed, but its SQLite transaction is not rolled back: %s. Open the connection "
-        "in the served code, with sqlite3.connect",
-        owner_name(instance),
-        reason,
+def _report(instance: Instance, reason: str) -> None:
+    fail_once(
+        instance,
+        f"has crashed, but its SQLite transaction is not rolled back: {reason}. Open the "
+        f"connection in the served code, with sqlite3.connect, or {RUN}",
     )
 
 

@@ -12,6 +12,8 @@ from asyncio import sslproto
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.instance import outside_pods
+from podwire.testing.serving.default_resolvers import check_default_resolver
+from podwire.testing.serving.network.entrances import check_entrance, check_refused
 from podwire.testing.serving.network.options import NODELAY, Option, socket_options
 from podwire.testing.serving.network.pod import in_kernel, queue_change
 from podwire.testing.serving.network.ports import Port, check_port
@@ -36,12 +38,16 @@ async def connect(
     instance: Instance, host: str, port: int, local: Any = None, *, family: int = 0
 ) -> PodTransport:
     """Open a TCP connection whose protocol has not started yet."""
+    check_entrance(instance, (host, port))
+    check_default_resolver(instance)
     transport = PodTransport(instance)
     create = functools.partial(instance.network.create_connection, family=family, local_addr=local)
     try:
         await in_kernel(instance, create, lambda: transport, host, port)
-    except BaseException:
+    except BaseException as error:
         transport.abort()
+        if isinstance(error, OSError):
+            check_refused(instance, host, port)
         raise
     return transport
 
@@ -77,6 +83,7 @@ async def open_datagram(
     instance: Instance, factory: Factory, local: Any, remote: Any, family: int
 ) -> tuple[PodDatagramTransport, asyncio.BaseProtocol]:
     """Open a UDP socket."""
+    check_default_resolver(instance)
     transport = PodDatagramTransport(instance)
     create = functools.partial(instance.network.create_datagram_endpoint, family=family)
     try:

@@ -44,12 +44,12 @@ def is_first_report(instance: Instance, problem: str) -> bool:
     return True
 
 
-def warn_once(instance: Instance, problem: str) -> None:
-    """Log a difference from a real pod, and show it when the ``serve`` block exits."""
+def fail_once(instance: Instance, problem: str) -> None:
+    """Fail the test for a difference from a real pod, where no caller could get the error."""
     if is_first_report(instance, problem):
         text = f"served code in {owner_name(instance)} {problem}"
-        LOG.warning("%s", text)
-        instance.errors.add_warning(text)
+        LOG.error("%s", text)
+        instance.errors.add_rejection(UsageError(text))
 
 
 def crossed(owner: Instance | None, user: Instance | None) -> Exception:

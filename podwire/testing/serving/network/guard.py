@@ -7,8 +7,6 @@ function was replaced, such as ``from socket import gethostbyname``.
 from __future__ import annotations
 
 import functools
-import inspect
-import os
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,14 +14,10 @@ from podwire.testing.instances.instance import CURRENT
 from podwire.testing.patches.replacements import is_displaced
 from podwire.testing.serving import audit
 from podwire.testing.serving.files import native
-from podwire.testing.serving.network.entrances import admit
+from podwire.testing.serving.network import processes
+from podwire.testing.serving.network.entrances import check_entrance, is_cluster_request
 from podwire.testing.serving.network.errors import rejected
 from podwire.testing.serving.network.pod import host_text, known_addresses
-from podwire.testing.serving.network.processes import (
-    check_python_child,
-    leave_pod_after_fork,
-    warn_of_subprocess,
-)
 from podwire.testing.serving.network.unhooked import watch_rejected_lookup
 
 if TYPE_CHECKING:
@@ -33,15 +27,9 @@ DNS_PORT: Final = 53
 SOCKET_EVENTS: Final = {"socket.connect", "socket.bind", "socket.sendto", "socket.sendmsg"}
 LOOKUP_EVENTS: Final = {"socket.getaddrinfo", "socket.gethostbyname"}
 REVERSE_EVENTS: Final = {"socket.gethostbyaddr", "socket.getnameinfo"}
-FORK_EVENTS: Final = {"os.fork", "os.forkpty"}
-PROCESS_EVENTS: Final = {"subprocess.Popen", "os.system", "os.posix_spawn", *FORK_EVENTS}
 EVENTS: Final = (
-    native.OPENING_EVENTS | SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | PROCESS_EVENTS
+    native.OPENING_EVENTS | SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | processes.EVENTS
 )
-# These modules run local tools such as ldconfig and uname, often while a library is imported.
-LOCAL_TOOL_USERS: Final = frozenset({"ctypes.util", "platform", "uuid"})
-# These modules fork only in order to run another program, as ``os.spawnv`` does.
-PROGRAM_STARTERS: Final = frozenset({"os"})
 
 
 def is_internet(sock: Any) -> bool:
@@ -53,7 +41,6 @@ def is_internet(sock: Any) -> bool:
 def install_guard() -> None:
     """Add the audit hook.  Python cannot remove it, but it affects only served code."""
     audit.listen(EVENTS, _audit)
-    os.register_at_fork(after_in_child=leave_pod_after_fork)
 
 
 def _audit(event: str, args: tuple[Any, ...]) -> None:
@@ -64,7 +51,8 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
         native.note_event(event, args[0])
     elif event in SOCKET_EVENTS:
         sock, address = args
-        if is_internet(sock) and address is not None and not admit(instance, address):
+        if is_internet(sock) and address is not None and not is_cluster_request(address):
+            check_entrance(instance, address)
             _check_hook(instance, socket.socket, event)
             what = f"{event}() for {address!r} on a plain socket"
             if sock.type == socket.SOCK_DGRAM and address[1] == DNS_PORT:
@@ -79,10 +67,8 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
             raise error
     elif event in REVERSE_EVENTS:
         raise rejected(instance, f"a reverse name lookup of {args[0]!r}", "")
-    elif event in FORK_EVENTS and not _is_called_by(PROGRAM_STARTERS):
-        check_python_child(instance, f"{event}()")
-    elif not _is_called_by(LOCAL_TOOL_USERS):
-        warn_of_subprocess(instance)
+    else:
+        processes.check_event(instance, event)
 
 
 def _check_hook(instance: Instance, owner: object, event: str) -> None:
@@ -95,10 +81,3 @@ def _check_hook(instance: Instance, owner: object, event: str) -> None:
             f"{attribute}, because other code has replaced Podwire's hook there",
             "turn off the mock or the plugin that sets it (for pytest-socket: -p no:socket)",
         )
-
-
-def _is_called_by(modules: frozenset[str]) -> bool:
-    frame = inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__name__") not in modules:
-        frame = frame.f_back
-    return frame is not None

@@ -7,7 +7,6 @@ import contextlib
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from podwire.testing.serving import strictness
 from podwire.testing.serving.network.entrances import ENTRANCES, api_entrance
 from podwire.testing.serving.network.guard import install_guard
 from podwire.testing.serving.network.libraries import LIBRARIES
@@ -29,7 +28,6 @@ def intercepting(api_server: str) -> Generator[None]:
     """
     loop, url = asyncio.get_running_loop(), urlsplit(api_server)
     entrance = api_entrance(url.hostname or "", url.port or 0)
-    strictness.is_strict()  # rejects an invalid value before any code is served
     install_guard()
     with (
         SOCKETS.installed(),

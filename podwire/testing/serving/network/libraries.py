@@ -14,7 +14,7 @@ from podwire.testing.instances.instance import CURRENT, in_pods
 from podwire.testing.instances.thread_exit import run_killable
 from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.serving.network.errors import rejected
-from podwire.testing.serving.network.processes import check_python_child, start_process
+from podwire.testing.serving.network.processes import reject_python_child, start_program
 from podwire.testing.serving.network.socket_hooks import is_foreign
 
 if TYPE_CHECKING:
@@ -53,8 +53,7 @@ def _pool_job(
     from multiprocessing.pool import ThreadPool
 
     if not isinstance(pool, ThreadPool):
-        check_python_child(instance, "a process pool")
-        return original(pool, func, *args, **options)
+        reject_python_child(instance)
 
     def job(*args: Any, **options: Any) -> Any:
         context = contextvars.Context()
@@ -77,10 +76,13 @@ def _resolve_host(original: Hook, connector: Any, *args: Any, **options: Any) ->
     return original(connector, *args, **options)
 
 
-def _submit_to_process(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
-    """The pool's processes may have started outside the pod."""
-    check_python_child(instance, "a process pool")
-    return original(*args, **options)
+def _start_workers(instance: Instance, original: Hook, pool: object) -> Any:
+    """Reject a process pool before virtual time does, with another error."""
+    from multiprocessing.pool import ThreadPool
+
+    if not isinstance(pool, ThreadPool):
+        reject_python_child(instance)
+    return original(pool)
 
 
 def _ordinary_loop(_: Instance, __: Hook, foreign: type) -> asyncio.AbstractEventLoop:
@@ -114,9 +116,11 @@ LIBRARIES: Final = PatchSet(
     {
         "aiohttp.AsyncResolver: resolve": in_pods(_resolve),
         "aiohttp.TCPConnector: _resolve_host": _resolve_host,
-        "multiprocessing.process.BaseProcess: start": in_pods(start_process),
+        "subprocess.Popen: __init__": in_pods(start_program),
+        "multiprocessing.process.BaseProcess: start": in_pods(reject_python_child),
+        "multiprocessing.pool.Pool: _repopulate_pool": in_pods(_start_workers),
         "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": in_pods(_pool_job),
-        "concurrent.futures.process.ProcessPoolExecutor: submit": in_pods(_submit_to_process),
+        "concurrent.futures.process.ProcessPoolExecutor: submit": in_pods(reject_python_child),
         "uvloop.Loop: __new__": in_pods(_ordinary_loop),
         "trio._core._thread_cache.ThreadCache: start_thread_soon": in_pods(_start_trio_job),
         "urllib3.connectionpool: is_connection_dropped": _is_dropped,

@@ -17,8 +17,8 @@ from podwire.testing.instances.instance import (
     reporting_rejection,
 )
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.network import endpoints
-from podwire.testing.serving.network.entrances import admit
+from podwire.testing.serving.network import endpoints, processes
+from podwire.testing.serving.network.entrances import is_cluster_request
 from podwire.testing.serving.network.errors import rejected
 from podwire.testing.serving.network.guard import is_internet
 from podwire.testing.serving.network.options import NODELAY
@@ -95,7 +95,7 @@ async def _getnameinfo(instance: Instance, _: Hook, sockaddr: Any, flags: int = 
 async def _sock_connect(
     instance: Instance, original: Hook, sock: socket.socket, address: Any
 ) -> None:
-    if not is_internet(sock) or admit(instance, address):
+    if not is_internet(sock) or is_cluster_request(address):
         await _on_host(original(sock, address))
     elif sock.type != socket.SOCK_STREAM:
         raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
@@ -114,7 +114,7 @@ async def _create_connection(
     sock = options.get("sock")
     if sock is not None and plain_socket(sock) is not None:
         transport = _take_connection(instance, sock)
-    elif admit(instance, (host, port) if sock is None else sock.getpeername()):
+    elif is_cluster_request((host, port) if sock is None else sock.getpeername()):
         return await _on_host(original(protocol_factory, host, port, **options))
     elif sock is not None:
         # A socket that was connected on the host is rejected when served code sends on it.
@@ -211,5 +211,7 @@ LOOP: Final = PatchSet(
         "asyncio.BaseEventLoop: sock_recv_into": functools.partial(_socket_io, "sock_recv_into"),
         "asyncio.BaseEventLoop: sock_sendall": functools.partial(_socket_io, "sock_sendall"),
         "asyncio.BaseEventLoop: start_tls": _start_tls,
+        "asyncio.BaseEventLoop: subprocess_exec": in_pods(processes.start_from_loop),
+        "asyncio.BaseEventLoop: subprocess_shell": in_pods(processes.start_shell_from_loop),
     }
 )

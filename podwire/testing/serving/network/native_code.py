@@ -1,4 +1,4 @@
-"""Reports the network calls that native libraries make for served code.
+"""Rejects the network calls that native libraries make for served code.
 
 C code raises no audit event, and a connection may be closed again before Python runs.  The
 ``Interceptor`` therefore reports each call as it is made, and this module decides whose it is:
@@ -7,11 +7,10 @@ C code raises no audit event, and a connection may be closed again before Python
 - A call on a library's background thread belongs to the code that last created a socket, a pipe or
   a thread in that library.
 
-A call of served code draws a warning.  In a search, whose faults it would bypass, and on request,
-it fails with EACCES instead.  A background thread may then repeat it forever, so that thread's
-calls for that address keep failing, also after the ``serve`` block.  A TCP server always fails on
-the port at which ``serve`` waits for the program, and so does the program's startup.  It fails as
+A call of served code fails with EACCES.  A background thread may then repeat it forever, so that
+thread's calls for that address keep failing, also after the ``serve`` block.  A server fails as
 early as ``bind``, where every library expects errors: some abort the process if ``listen`` fails.
+On the port at which ``serve`` waits for the program, the program's startup fails too.
 
 If the test and served code use the same library concurrently, a background call may be attributed
 to the wrong one.  If they share its thread, as with ``zmq.Context.instance()``, the test cannot
@@ -28,18 +27,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.native_calls import Call, Interceptor
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import join_host_port
 from podwire.testing.instances.instance import CURRENT, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving import strictness
-from podwire.testing.serving.network.entrances import admit, find_entrance
-from podwire.testing.serving.network.errors import (
-    RUN,
-    is_first_report,
-    rejected,
-    warn_once,
-)
+from podwire.testing.serving.network.errors import is_first_report, rejected
 from podwire.testing.serving.network.pod import known_addresses
 
 if TYPE_CHECKING:
@@ -47,8 +38,6 @@ if TYPE_CHECKING:
 
     from podwire.testing.instances.instance import Instance
 
-# "0" turns the check off; "1" rejects the calls outside searches too.
-VARIABLE: Final = "PODWIRE_NATIVE_CHECK"
 # How often the end of a block looks at background threads that are still running.
 MAX_THREAD_CHECKS: Final = 200
 # How many distinct calls of background threads are remembered.
@@ -70,7 +59,7 @@ _BLOCKS: Final[list[None]] = []
 
 def describe_escape(call: Call) -> str | None:
     """Return how a call would use the host's network, or None if it is harmless."""
-    if call.host is None or find_entrance((call.host, call.port)):
+    if call.host is None:
         return None
     if call.function == "getaddrinfo" and known_addresses(call.host):
         return None
@@ -81,53 +70,23 @@ def describe_escape(call: Call) -> str | None:
     return f"native code ({Path(call.library).name}) to {action} {target} on the host's network"
 
 
-def is_enabled() -> bool:
-    """Return whether the check is on; raise UsageError if the variable has an invalid value."""
-    return strictness.read_switch(VARIABLE) is not False
-
-
-def _rejects() -> bool:
-    return strictness.read_switch(VARIABLE) or strictness.is_strict() or strictness.is_searching()
-
-
 def _allows(call: Call) -> bool:
     if call.is_background:
         return _allows_in_background(call, threading.get_native_id())
     instance = _note_user(call.library)
-    if instance is None or admit(instance, (call.host, call.port)):
+    if instance is None or (what := describe_escape(call)) is None:
         return True
-    if (what := describe_escape(call)) is None:
-        return True
-    if not _rejects():
-        return _allows_with_warning(instance, call, what)
     _report(instance, call, what)
     return False
 
 
-def _allows_with_warning(instance: Instance, call: Call, what: str) -> bool:
-    if call.opens_server and not _may_serve(instance, call):
-        return False
-    effect = "the pod's network and faults are not emulated for it"
-    warn_once(instance, f"uses {what}: {effect}; {RUN}")
-    return True
-
-
-def _may_serve(instance: Instance, call: Call) -> bool:
-    """Return whether a server may have its port; if not, the program's startup fails."""
-    return call.port is None or instance.allows_native_server(Path(call.library).name, call.port)
-
-
 def _allows_in_background(call: Call, thread: int) -> bool:
     instance = _USERS.get(call.library)
-    if instance is not None and admit(instance, (call.host, call.port)):
-        return True
     if (what := describe_escape(call)) is None:
         return True
     was_for_pod = _ATTEMPTS.get((thread, call))
     if was_for_pod:
         return False
-    if instance is not None and not _rejects():
-        return _allows_with_warning(instance, call, what)
     # If the test has made this call before, it may do so again when it has used the library last.
     if was_for_pod is None:
         _remember_attempt((thread, call), is_for_pod=instance is not None)
@@ -147,8 +106,8 @@ def _remember_attempt(attempt: tuple[int, Call], *, is_for_pod: bool) -> None:
 
 
 def _report(instance: Instance, call: Call, what: str) -> None:
-    if call.function == "bind":  # the server will not get as far as ``listen``
-        _may_serve(instance, call)
+    if call.opens_server and call.port is not None:
+        instance.allows_native_server(Path(call.library).name, call.port)
     if is_first_report(instance, what):
         context = contextvars.Context()
         context.run(CURRENT.set, instance)
@@ -196,9 +155,6 @@ _LOADERS: Final = PatchSet(
 @contextlib.contextmanager
 def checking_native_code() -> Generator[None]:
     """Check the calls of all native libraries, also of those loaded later; blocks may overlap."""
-    if not is_enabled():
-        yield
-        return
     _BLOCKS.append(None)
     try:
         _INTERCEPTOR.start()  # first, because it loads libraries itself
@@ -213,8 +169,7 @@ def checking_native_code() -> Generator[None]:
 
 def index_native_libraries() -> None:
     """Read the loaded libraries now, so that each fork of a search does not repeat this."""
-    # ``serve`` reports an invalid variable.
-    with contextlib.suppress(UsageError), checking_native_code():
+    with checking_native_code():
         pass
 
 

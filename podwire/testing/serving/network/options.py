@@ -1,4 +1,4 @@
-"""Classifies the socket options of served code, and warns of those that are not emulated."""
+"""Classifies the socket options of served code, and rejects those that are not emulated."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base import linux
 from podwire.emulator.net.aio.socket_options import SocketOptions
 from podwire.emulator.net.stack.sock.settings import INITIAL_BUFFER
-from podwire.testing.serving.network.errors import RUN, warn_once
+from podwire.testing.serving.network.errors import rejected
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -80,10 +80,14 @@ EMULATED: Final = TIMEOUTS | _options(
     *("SO_KEEPALIVE", "TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL", "TCP_KEEPCNT"),
 )
 EMULATED_FOR_TCP: Final = EMULATED | {USER_TIMEOUT, SNDBUF, RCVBUF}
-# These describe a connection, and read as zeros.
+# These describe a connection.
 STATISTICS: Final = _options("TCP_INFO", "TCP_CONNECTION_INFO", "TCP_MAXSEG")
-# On a real socket, these would announce a multicast group on the host's network.
-MEMBERSHIPS: Final = _options("IP_ADD_MEMBERSHIP", "IP_ADD_SOURCE_MEMBERSHIP", "IPV6_JOIN_GROUP")
+# These only tune performance or grant a permission, so a program works the same without them.
+HINTS: Final = _options(
+    *("SO_SNDBUF", "SO_RCVBUF", "SO_PRIORITY", "SO_BROADCAST", "SO_NOSIGPIPE", "IP_TOS"),
+    *("IPV6_TCLASS", "TCP_CORK", "TCP_NOPUSH", "TCP_QUICKACK", "TCP_NOTSENT_LOWAT"),
+    *("TCP_DEFER_ACCEPT", "TCP_FASTOPEN", "TCP_CONGESTION"),
+)
 
 
 def option_name(level: int, option: int) -> str:
@@ -160,24 +164,31 @@ def socket_options(values: Mapping[Option, Any]) -> SocketOptions:
     )
 
 
-def is_ignored(level: int, option: int, value: Any, kind: int = socket.SOCK_STREAM) -> bool:
-    """Return whether a setting has no effect on this kind of socket; 0 is the default."""
+def is_unsupported(level: int, option: int, value: Any, kind: int = socket.SOCK_STREAM) -> bool:
+    """Return whether a setting would lack its effect on this kind of socket; 0 is the default."""
     emulated = EMULATED_FOR_TCP if kind == socket.SOCK_STREAM else EMULATED
-    return (level, option) not in emulated and normalized(value) != 0
+    key = level, option
+    return key not in emulated and key not in HINTS and normalized(value) != 0
 
 
-def warn_if_unreadable(instance: Instance, level: int, option: int) -> None:
-    """Warn, once for each instance, of an option whose value is not known."""
+def check_readable(instance: Instance, level: int, option: int) -> None:
+    """Raise UsageError for an option whose value is not known."""
     if (level, option) in STATISTICS:
-        name = option_name(level, option)
-        warn_once(instance, f"reads the socket option {name}, which is not emulated; {RUN}")
+        raise _rejected(instance, level, option)
 
 
-def warn_if_ignored(instance: Instance, level: int, option: int, value: Any, kind: int) -> None:
-    """Warn, once for each instance, of a setting that has no effect."""
-    if is_ignored(level, option, value, kind):
-        name = option_name(level, option)
-        warn_once(instance, f"sets the socket option {name}, which is not emulated; {RUN}")
+def check_setting(instance: Instance, level: int, option: int, value: Any, kind: int) -> None:
+    """Raise UsageError for a setting that would lack its effect."""
+    if is_unsupported(level, option, value, kind):
+        raise _rejected(instance, level, option)
+
+
+warn_if_ignored, warn_if_unreadable = check_setting, check_readable
+
+
+def _rejected(instance: Instance, level: int, option: int) -> Exception:
+    what = f"the socket option {option_name(level, option)}, which is not emulated"
+    return rejected(instance, what, "")
 
 
 def kernel_timeout_s(sock: socket.socket, option: int) -> float | None:

@@ -10,9 +10,10 @@ from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.instances.instance import CURRENT, in_pods
 from podwire.testing.patches.installer import Hook, PatchSet
+from podwire.testing.serving.default_resolvers import check_default_resolver
 from podwire.testing.serving.network import blocking_sockets
 from podwire.testing.serving.network import options as socket_options
-from podwire.testing.serving.network.entrances import admit, find_entrance
+from podwire.testing.serving.network.entrances import check_entrance, is_cluster_request
 from podwire.testing.serving.network.errors import crossed
 from podwire.testing.serving.network.guard import is_internet
 from podwire.testing.serving.network.plain_sockets import (
@@ -71,7 +72,7 @@ def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
     instance = CURRENT.get()
     if instance is None or not is_internet(sock) or sock.type not in PROTOCOLS:
         return None
-    return None if find_entrance(address) and plain_socket(sock) is None else instance
+    return None if is_cluster_request(address) and plain_socket(sock) is None else instance
 
 
 def _bind(instance: Instance, original: Hook, sock: socket.socket, address: Any) -> None:
@@ -97,6 +98,8 @@ def _connect(original: Hook, sock: socket.socket, address: Any) -> None:
         original(sock, address)
         return
     try:
+        check_entrance(instance, address)
+        check_default_resolver(instance)
         own_socket(instance, sock).connect(sock, address)
     except UsageError:
         sock.close()  # callers close it only after an OSError
@@ -153,14 +156,13 @@ def _setsockopt(original: Hook, sock: socket.socket, level: int, option: int, *v
     if instance is None or not is_internet(sock) or not value or key in socket_options.TIMEOUTS:
         original(sock, level, option, *value)
         return
+    socket_options.check_setting(instance, level, option, value[0], sock.type)
     if plain is not None:
         socket_options.check_range(key, value[0])
         plain.set_option(sock, level, option, socket_options.normalized(value[0]))
     else:
-        if key not in socket_options.MEMBERSHIPS:
-            original(sock, level, option, *value)
+        original(sock, level, option, *value)
         EARLY_OPTIONS.setdefault(sock, {})[key] = socket_options.normalized(value[0])
-    socket_options.warn_if_ignored(instance, level, option, value[0], sock.type)
 
 
 def _getsockopt(original: Hook, sock: socket.socket, level: int, option: int, *size: int) -> Any:
@@ -173,7 +175,7 @@ def _getsockopt(original: Hook, sock: socket.socket, level: int, option: int, *s
         return linux.host_errno(number or linux.EHOSTUNREACH)  # as for a name that has no address
     if (level, option) not in plain.options and level == socket.SOL_SOCKET:
         return original(sock, level, option, *size)
-    socket_options.warn_if_unreadable(plain.instance, level, option)
+    socket_options.check_readable(plain.instance, level, option)
     value = socket_options.visible_value(plain.options, (level, option))
     return socket_options.in_format(value, *size)
 
@@ -192,21 +194,20 @@ def _getpeername(original: Hook, sock: socket.socket) -> Any:
 
 def _send(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
     if is_foreign(sock):
+        if (user := CURRENT.get()) is not None and _owner(sock) is None:
+            check_entrance(user, sock.getpeername())
         raise crossed(_owner(sock), CURRENT.get())
     return original(sock, *args, **options)
 
 
 def is_foreign(sock: object) -> bool:
-    """Whether the calling code may not send on a socket: another pod or the test connected it.
-
-    Served code may send on any connection to an entrance, and gets a warning.
-    """
+    """Whether the calling code may not send on a socket: another pod or the test connected it."""
     user = CURRENT.get()
     if (user is None and not PLAIN_SOCKETS) or not isinstance(sock, socket.socket):
         return False
     if (owner := _owner(sock)) is not None:
         return owner is not user
-    return user is not None and is_internet(sock) and _reaches_host(user, sock)
+    return user is not None and is_internet(sock) and _reaches_host(sock)
 
 
 def _owner(sock: socket.socket) -> Instance | None:
@@ -214,9 +215,9 @@ def _owner(sock: socket.socket) -> Instance | None:
     return None if plain is None else plain.instance
 
 
-def _reaches_host(user: Instance, sock: socket.socket) -> bool:
+def _reaches_host(sock: socket.socket) -> bool:
     try:
-        return not admit(user, sock.getpeername())
+        return not is_cluster_request(sock.getpeername())
     except OSError:  # not connected: sending fails, or the audit hook sees its address
         return False
 
