@@ -70,6 +70,11 @@ def describe_escape(call: Call) -> str | None:
     return f"native code ({Path(call.library).name}) to {action} {target} on the host's network"
 
 
+def is_enabled() -> bool:
+    """Return True."""
+    return True
+
+
 def _allows(call: Call) -> bool:
     if call.is_background:
         return _allows_in_background(call, threading.get_native_id())
@@ -111,7 +116,10 @@ def _report(instance: Instance, call: Call, what: str) -> None:
     if is_first_report(instance, what):
         context = contextvars.Context()
         context.run(CURRENT.set, instance)
-        context.run(rejected, instance, what, "use a library that is based on Python's sockets")
+        alternative = "use a library that is based on Python's sockets"
+        error = context.run(rejected, instance, what, alternative)
+        if call.is_background:  # no caller gets EACCES, so the program could wait forever
+            instance.give_up(error)
 
 
 def _note_user(library: str) -> Instance | None:
