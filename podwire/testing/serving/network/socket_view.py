@@ -8,7 +8,7 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
-from podwire.testing.instances.instance import CURRENT
+from podwire.testing.instances.instance import CURRENT, outside_pods
 from podwire.testing.serving.network.options import (
     NODELAY,
     Option,
@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
 @functools.cache
 def _idle_descriptor() -> int:
-    return os.pipe()[0]  # the other end stays open
+    # The other end stays open.  A pipe of a pod would be closed with it, and become readable.
+    return outside_pods().run(os.pipe)[0]
 
 
 class SocketView:
