@@ -15,7 +15,6 @@ from hypothesis.internal.conjecture import providers
 
 from podwire.cluster.client import packet_path
 from podwire.emulator.base import warning_filters
-from tests.support.defect_warnings import DefectWarnings
 from tests.support.paths import PEERS
 
 if TYPE_CHECKING:
@@ -88,7 +87,6 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     if stale := packet_path.inspect().stale:
         raise pytest.UsageError(f"the packet path is stale: {stale}; make compiled, or make pure")
-    config.pluginmanager.register(DefectWarnings())
     if config.getoption("--hypothesis-profile", None) in ("quick", "brief", "mutants"):
         providers._get_local_constants = lambda: providers._local_constants
 

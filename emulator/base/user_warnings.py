@@ -5,10 +5,21 @@ A warning is allowed only if the result is right without it.  Otherwise, raise.
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import warnings
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.warning_filters import IN_CLUSTER
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+# Of one call; further warnings are dropped.
+MAX_DEFERRED: Final = 1000
+
+_DEFERRED: Final[ContextVar[list[str] | None]] = ContextVar("deferred_warnings", default=None)
 
 
 class PodwireWarning(RuntimeWarning, UserWarning):
@@ -39,3 +50,29 @@ def issue_warning(
         warnings.warn_explicit(text, category, file, line, module, registry)
     finally:
         IN_CLUSTER.reset(token)
+
+
+def defer_warning(text: str) -> None:
+    """Keep a warning for the enclosing ``deferred_warnings``; without one, no user has asked."""
+    if (texts := _DEFERRED.get()) is not None and len(texts) < MAX_DEFERRED:
+        texts.append(text)
+
+
+@contextlib.contextmanager
+def deferred_warnings() -> Generator[None]:
+    """Issue the warnings of ``defer_warning`` afterwards, so that none cuts the work short.
+
+    If the block raises, they become notes of its exception.
+    """
+    texts: list[str] = []
+    token = _DEFERRED.set(texts)
+    try:
+        yield
+    except Exception as error:
+        for text in texts:
+            error.add_note(f"Warning: {text}")
+        raise
+    finally:
+        _DEFERRED.reset(token)
+    for text in texts:
+        issue_warning(text)

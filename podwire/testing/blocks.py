@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.testing.event_loop import running_loop
+from podwire.testing.event_loop import running_loop, warn_if_frozen
 from podwire.testing.unawaited import expect_use, mark_used, never_entered
 
 if TYPE_CHECKING:
@@ -75,6 +75,7 @@ class Block(AbstractAsyncContextManager[T]):
     async def __aenter__(self) -> T:
         mark_used(self)
         running_loop()
+        warn_if_frozen()
         with python_remedies():
             return await self._manager.__aenter__()
 

@@ -19,13 +19,19 @@ FROZEN: Final = (
 def running_loop() -> asyncio.AbstractEventLoop:
     """Return asyncio's running loop; raise UsageError under another library, such as trio."""
     try:
-        loop = asyncio.get_running_loop()
+        return asyncio.get_running_loop()
     except RuntimeError:
         raise UsageError(
             f"Cluster needs asyncio's event loop, and does not support trio: {USE_ASYNCIO}"
         ) from None
+
+
+def warn_if_frozen() -> None:
+    """Warn of a clock that stands still; only at the start of a call, since that can raise."""
     ticks = getattr(sys.modules.get("freezegun.api"), "tick_flags", None)
-    if ticks and not ticks[-1] and type(loop).time is asyncio.BaseEventLoop.time:
-        # Not an error, because a test that needs no timer passes.
+    if not ticks or ticks[-1]:
+        return
+    loop = asyncio._get_running_loop()
+    if loop is None or type(loop).time is asyncio.BaseEventLoop.time:
+        # Not an error, because a test that needs no timer passes, and any other does not end.
         issue_warning(FROZEN)
-    return loop

@@ -46,7 +46,7 @@ POLL_S: Final = 0.05
 def read_manifest(manifest: Manifest) -> list[Object]:
     """The objects of a file, a directory, a text of several lines or in braces, or of mappings.
 
-    Raises UsageError with the file's name.  A value that a text loses causes a RuntimeWarning.
+    Raises UsageError with the file's name.  A value that a text loses causes a PodwireWarning.
     """
     if isinstance(manifest, Mapping):
         return manifests.objects_of([manifest], _UNNAMED)

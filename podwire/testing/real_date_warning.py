@@ -1,4 +1,4 @@
-"""Warns when the user's code gets the real date from ``date.today()`` in virtual time.
+"""Raises when the user's code would get the real date from ``date.today()`` in virtual time.
 
 Since Python 3.15, that method reads the system's clock instead of calling ``time.time``.
 ``sys.monitoring`` finds its callers.  It reports every other function and call only once for each
@@ -15,8 +15,8 @@ from datetime import date
 from types import BuiltinFunctionType, CodeType
 from typing import Any, Final
 
-from podwire.emulator.base.user_warnings import issue_warning
-from podwire.testing.instances.errors import COLLECTORS, ServedError, is_users
+from podwire.emulator.base.errors import UsageError
+from podwire.testing.instances.errors import is_users
 from podwire.testing.simulation.membership import THREAD
 
 # Debuggers, coverage tools, profilers, Hypothesis and our search use the lower IDs.
@@ -32,14 +32,6 @@ def watch_date_today() -> None:
     """Watch the calls in the user's code until the process exits."""
     if sys.version_info >= (3, 15):
         _monitor(sys.monitoring)
-
-
-def _tell_search(caller: CodeType) -> None:
-    """The runs of a search are forks, whose own warnings pytest does not show."""
-    text = f"{MESSAGE} in {caller.co_qualname} ({caller.co_filename})"
-    for errors in COLLECTORS:
-        if all(each.place != MESSAGE for each in errors):
-            errors.append(ServedError(MESSAGE, text, RuntimeWarning(text), is_fatal=False))
 
 
 def _monitor(monitoring: Any) -> None:
@@ -58,8 +50,7 @@ def _monitor(monitoring: Any) -> None:
             return None if "today" in code.co_names else monitoring.DISABLE
         # With time-machine, the result can be right.
         if THREAD.simulation is not None and function() != date(*time.localtime()[:3]):
-            _tell_search(code)
-            issue_warning(MESSAGE, stacklevel=2)
+            raise UsageError(MESSAGE)
         return None
 
     monitoring.use_tool_id(TOOL_ID, "podwire dates")

@@ -18,6 +18,7 @@ from podwire.testing.blocks import SyncBlock
 from podwire.testing.cluster import Cluster
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import DEFAULT_CLIENT
+from podwire.testing.event_loop import warn_if_frozen
 from podwire.testing.instances.instance import outside_pods
 from podwire.testing.polling import poll_blocking
 from podwire.testing.serving.sync_process import SyncProcess
@@ -304,6 +305,7 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
     result: str = signature.return_annotation
 
     def call(self: SyncCluster, /, *args: Any, **options: Any) -> Any:
+        warn_if_frozen()
         return self._do(getattr(self._cluster, name)(*args, **options))
 
     @contextlib.contextmanager

@@ -15,9 +15,13 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.testing.event_loop import warn_if_frozen
+
+if TYPE_CHECKING:
+    from types import FrameType
 
 Call = Coroutine[Any, Any, Any]
 Class = TypeVar("Class", bound=type)
@@ -49,12 +53,16 @@ def expect_use(call: object, owner: object, problem: str) -> None:
     ``owner`` identifies the cluster for ``reject_unused``.  A block must call ``mark_used``.
     """
     caller = sys._getframe(2)
-    if caller.f_globals.get("__name__", "").startswith("podwire."):
+    if not _is_users(caller):
         return
     _forget_begun()
     if len(_PENDING) < MAX_PENDING:
         problem = f"{caller.f_code.co_filename}:{caller.f_lineno}: {problem}"
         _PENDING[call] = _Pending(owner, threading.current_thread(), problem)
+
+
+def _is_users(frame: FrameType) -> bool:
+    return not frame.f_globals.get("__name__", "").startswith("podwire.")
 
 
 def never_entered(call: str, keyword: str) -> str:
@@ -147,6 +155,8 @@ def _noted(method: Callable[..., Call], text: str, owner_of: Callable[[Any], obj
 
     @functools.wraps(method)
     def noted(self: object, /, *args: Any, **options: Any) -> Call:
+        if _is_users(sys._getframe(1)):
+            warn_if_frozen()
         call = method(self, *args, **options)
         expect_use(call, owner_of(self), problem)
         if (note := _NOTE_CALL.get()) is not None and call in _PENDING:

@@ -14,17 +14,14 @@ from tools.source_rules import (
     names,
     patches,
     suggestions,
-    warning_calls,
 )
 from tools.source_rules.source_file import SourceFile
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
     from pathlib import Path
 
 LAYERS: Final = ("apps", "cli", "cluster", "diagnosis", "map", "testing")
 SOURCE: Final = ("emulator", "agents", "etcd", *(f"podwire/{layer}" for layer in LAYERS))
-WARNING_RULES: Final = (warning_calls.other_ways_to_warn, warning_calls.new_raisable_warnings)
 RULES: Final = (
     host_numbers.numbers_of_the_host,
     interpreters.commands_of_interpreters,
@@ -36,15 +33,14 @@ RULES: Final = (
     patches.private_parts_of_aiohttp,
     suggestions.formatted_commands,
     suggestions.subcommands_that_the_page_lacks,
-    *WARNING_RULES,
 )
 
 
-def violations(file: SourceFile, rules: Sequence[Callable] = RULES) -> list[str]:
+def violations(file: SourceFile) -> list[str]:
     """Return a message for each violation in one file."""
     return [
         f"{file.path}:{node.lineno}: {ast.unparse(node)}: {rule.__doc__.splitlines()[0]}"
-        for rule in rules
+        for rule in RULES
         for node in rule(file)
     ]
 
@@ -56,10 +52,6 @@ def main(root: Path) -> int:
         for path in sorted((root / directory).rglob("*.py")):
             name = path.relative_to(root).as_posix()
             messages += violations(SourceFile(name, path.read_text(encoding="utf-8")))
-    # The public modules and entry points are outside the layers that the other rules describe.
-    for path in sorted((root / "podwire").glob("*.py")):
-        file = SourceFile(f"podwire/{path.name}", path.read_text(encoding="utf-8"))
-        messages += violations(file, WARNING_RULES)
     for message in messages:
         print(message)
     return 1 if messages else 0

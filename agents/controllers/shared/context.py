@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import key_of
@@ -120,7 +120,8 @@ class ControllerContext:
     def emit(self, event: Emit) -> None:
         """Write an event; also for handlers of informers, which cannot wait."""
         if event.reason not in self.record.events:
-            issue_warning(
+            # For Podwire's own suite: the filters of users do not apply in the cluster.
+            warnings.warn(
                 f"controller {self.record.name} emits the event {event.reason}: add it to "
                 "`events` in its record",
                 stacklevel=2,

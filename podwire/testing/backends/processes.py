@@ -32,7 +32,7 @@ from podwire.testing.backends.subcommands import (
     run_podwire,
     run_podwire_now,
 )
-from podwire.testing.event_loop import running_loop
+from podwire.testing.event_loop import running_loop, warn_if_frozen
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Sequence
@@ -197,6 +197,7 @@ class Processes(RealTime):
 
     async def start(self) -> None:
         """See ``Machines``."""
+        warn_if_frozen()
         await asyncio.to_thread(remove_leftovers)
         with self._files:
             await self._start(self._up())

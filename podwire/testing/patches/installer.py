@@ -14,6 +14,7 @@ from types import BuiltinFunctionType, ClassMethodDescriptorType, MethodType
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.cpython import redirects, tuning
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.patches.import_hook import ImportHook
 from podwire.testing.patches.replacements import replace
@@ -37,7 +38,7 @@ def assign(target: str, instance: object, value: object) -> None:
     """Set an attribute of one object of a library; ``target`` names its class and attribute."""
     name = _listed(target).partition(": ")[2]
     if not hasattr(instance, name):
-        _warn_missing(target)
+        _reject_missing(target)
     setattr(instance, name, value)
 
 
@@ -95,8 +96,7 @@ class PatchSet:
 
     def _install(self, instance: object, undo: contextlib.ExitStack) -> None:
         if untested := tuning.reason_untested():
-            risk = "code may escape its pod or virtual time"
-            issue_warning(f"Podwire is {untested}: {risk}", stacklevel=1)
+            issue_warning(f"Podwire is {untested}", stacklevel=1)
         self._prepare()
         undo.enter_context(self._around())
         later: dict[str, Callable[[], None]] = {}
@@ -119,7 +119,7 @@ class PatchSet:
                 owner: Any = instance or self._unwrap(pkgutil.resolve_name(path))
                 original = self._unwrap(getattr(owner, name))
             except (ImportError, AttributeError):
-                _warn_missing(target)
+                _reject_missing(target)
                 continue
             saved = vars(owner).get(name)
             if hook is None:
@@ -138,7 +138,7 @@ class PatchSet:
                 replace(owner, name, _hooked(hook, original), undo)
                 _redirect_methods(self._bound_methods(), owner, name, undo)
             else:
-                _warn_missing(target)
+                _reject_missing(target)
         for cls, names in class_methods.items():
             _redirect_bound(cls, names, undo)
 
@@ -181,15 +181,15 @@ def _listed(target: str) -> str:
     return target
 
 
-def _warn_missing(target: str) -> None:
+def _reject_missing(target: str) -> None:
+    """Raise UsageError unless the target is optional: code could leave its pod or virtual time."""
     library, reason = TARGETS[target]
     major = str(getattr(sys.modules.get(_package(target)), "__version__", "")).partition(".")[0]
     if target in HOST_SPECIFIC or (major.isdigit() and int(major) < ADDED_IN.get(target, 0)):
         return
     if sys.version_info < ADDED_IN_PYTHON.get(target, ()):
         return
-    issue_warning(
+    raise UsageError(
         f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "
-        f"lacks. The patch {reason}. Use a tested version: {library.tested}",
-        stacklevel=1,
+        f"lacks. The patch {reason}. Use a tested version: {library.tested}"
     )

@@ -158,7 +158,7 @@ from podwire.emulator.net.sim.loop import SimLoop
 async def component():
     await asyncio.sleep(0)
     warnings.warn("planted", DeprecationWarning)
-    issue_warning("hidden by the user", RuntimeWarning)
+    issue_warning("hidden by the user")
 
 async def main():
     with warnings.catch_warnings(action="ignore"):

@@ -32,7 +32,6 @@ import podwire
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.net.sim.loop import StalledError
 from podwire.emulator.net.sim.world import EPOCH_S
-from podwire.testing import real_date_warning
 from podwire.testing.simulation import threads
 
 if TYPE_CHECKING:
@@ -97,18 +96,15 @@ def test_date_today_is_virtual_or_warns(
         return read() == datetime.now().date()
 
     monkeypatch.delitem(sys.modules, "time_machine", raising=False)  # it replaces date.today
-    for_search: list[Any] = []
-    monkeypatch.setattr(real_date_warning, "COLLECTORS", [for_search])
     with mock.patch(f"{__name__}.date"):
         virtual(call_a_substitute)
     for _ in range(2):
         if sys.version_info >= (3, 15):
-            with pytest.warns(RuntimeWarning, match=r"use datetime\.now\(\)\.date\(\)"):
-                assert not virtual(main)
-            assert [each.is_fatal for each in for_search] == [False]
+            with pytest.raises(podwire.UsageError, match=r"use datetime\.now\(\)\.date\(\)"):
+                virtual(main)
         else:
             assert virtual(main)
-        read()  # no warning in real time
+        read()  # no error in real time
 
 
 def test_randomness_follows_the_seed_except_for_real_keys() -> None:

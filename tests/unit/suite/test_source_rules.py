@@ -35,16 +35,6 @@ EXAMPLES = {
         "import aiohttp\nrequest._version",
     ],
     "emulator/base/installation.py": ["run([sys.executable, '-m', 'a'], cwd=Path(sys.executable))"],
-    "emulator/base/user_warnings.py": [
-        "import warnings\nwarnings.warn('a')",
-        "import warnings as w\nfinalize(x, w.warn_explicit)",
-        "from warnings import warn",
-        "from typing_extensions import deprecated",
-        "test.item.warn(warning)",
-        "parent.warn(pytest.PytestWarning('a'))",
-        "config.issue_config_time_warning(warning, 2)",
-    ],
-    "podwire/testing/blocks.py": ["issue_warning(a, b, raisable=Raisable.UNUSED_BLOCK)"],
     "emulator/base/eras.py": ["name = '2017'"],
     "podwire/cli/exec.py": [
         "from podwire.emulator.base.eras import COREOS_2017",

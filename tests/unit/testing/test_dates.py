@@ -14,7 +14,7 @@ import pytest
 import time_machine
 
 import podwire
-from podwire.testing.event_loop import running_loop
+from podwire import Cluster, PodwireWarning
 
 MAY = datetime.datetime(2030, 5, 5, 12, tzinfo=datetime.UTC)
 MAY_S = MAY.timestamp()
@@ -93,12 +93,12 @@ async def test_the_cluster_keeps_the_start_date_during_a_travel(podwire_cluster)
     assert pod["metadata"]["creationTimestamp"].startswith("2040-02-29T00:")
 
 
-async def test_a_frozen_event_loop_is_reported(recwarn) -> None:
+async def test_a_frozen_event_loop_is_reported() -> None:
+    cluster = Cluster()
     with freeze_time(MAY, tick=True):
-        running_loop()
-    assert not [each for each in recwarn if each.category is RuntimeWarning]
-    with freeze_time(MAY, tick=False), pytest.warns(RuntimeWarning, match="real_asyncio=True"):
-        running_loop()
+        cluster.topology().close()
+    with freeze_time(MAY, tick=False), pytest.warns(PodwireWarning, match="real_asyncio=True"):
+        cluster.topology().close()
 
 
 def test_a_first_import_of_time_machine_in_virtual_time_is_rejected(monkeypatch) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib
 import os
 import socket
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire import PodwireWarning, UsageError
 from podwire.emulator.base.cpython import tuning
 from podwire.testing.patches.installer import PatchSet, assign
 from podwire.testing.patches.table import TARGETS
@@ -83,54 +85,50 @@ def test_a_redirected_function_keeps_its_capabilities() -> None:
         ("redis", "", "redis.connection.AbstractConnection.connect"),
     ],
 )
-def test_a_missing_target_causes_a_warning(
+def test_a_missing_target_is_rejected(
     library: Library, name: str, code: str, target: str, is_imported_first: bool
 ) -> None:
     library(name, code)
     if is_imported_first:
         importlib.import_module(name)
     expected = f"cannot patch {target}, .* The patch .*. Use a tested version: "
-    with pytest.warns(RuntimeWarning, match=expected), LIBRARIES.installed():
+    with pytest.raises(UsageError, match=expected), LIBRARIES.installed():
         importlib.import_module(name)
 
 
-def test_a_missing_attribute_of_an_object_causes_a_warning() -> None:
-    with pytest.warns(RuntimeWarning, match=r"httpx\.AsyncHTTPTransport\._pool"):
+def test_a_missing_attribute_of_an_object_is_rejected() -> None:
+    with pytest.raises(UsageError, match=r"httpx\.AsyncHTTPTransport\._pool"):
         assign("httpx.AsyncHTTPTransport: _pool", types.SimpleNamespace(), None)
 
 
-@pytest.mark.parametrize(("version", "warnings"), [("3.5.0", 0), ("4.0.0", 1)])
+@pytest.mark.parametrize(
+    ("version", "outcome"),
+    [("3.5.0", contextlib.nullcontext()), ("4.0.0", pytest.raises(UsageError, match="query_dns"))],
+)
 def test_a_target_is_not_expected_before_its_first_version(
-    library: Library, recwarn: pytest.WarningsRecorder, version: str, warnings: int
+    library: Library, version: str, outcome: contextlib.AbstractContextManager[object]
 ) -> None:
     library("aiodns", f"__version__ = {version!r}\nclass DNSResolver: ...")
-    with PatchSet({"aiodns.DNSResolver: query_dns": print}).installed():
+    with outcome, PatchSet({"aiodns.DNSResolver: query_dns": print}).installed():
         importlib.import_module("aiodns")
-    assert len(recwarn) == warnings
 
 
 @pytest.mark.slow
-def test_the_installed_libraries_have_their_targets(recwarn: pytest.WarningsRecorder) -> None:
+def test_the_installed_libraries_have_their_targets() -> None:
     for name in ("aiohttp", "anyio", "grpc", "httpcore", "multiprocessing", "urllib3"):
         importlib.import_module(name)
     with LIBRARIES.installed(), threads_in_pods():
         assert hasattr(sys.modules["grpc._channel"].Channel.__init__, "__wrapped__")
-    assert not [each for each in recwarn if each.category is RuntimeWarning]
 
 
 def test_an_untested_python_causes_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tuning, "TESTED_VERSIONS", ((3, 0),))
-    with pytest.warns(RuntimeWarning, match=r"only with Python 3\.0"), Simulation(1) as simulation:
+    with pytest.warns(PodwireWarning, match=r"only with Python 3\.0"), Simulation(1) as simulation:
         simulation.run(asyncio.sleep(1))
 
 
 def test_a_failed_installation_leaves_no_patch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("ssl.SSLObject")  # the clocks are patched before it
-
-    def fail(text: str, *_: object, **__: object) -> None:
-        raise RuntimeError(text)
-
-    monkeypatch.setattr("podwire.testing.patches.installer.issue_warning", fail)
-    with pytest.raises(RuntimeError, match=r"SSLObject\.do_handshake"):
+    with pytest.raises(UsageError, match=r"SSLObject\.do_handshake"):
         Simulation(1)
     assert type(time.monotonic) is type(len)  # while it is redirected, it has another class
