@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 # The most recent variables, and the most recent workloads for each, that are remembered.
 MAX_VARIABLES: Final = 10_000
 MAX_WORKLOADS: Final = 100
-# The standard library's functions between a read of one variable and its hook.
-LOOKUPS: Final = ("get", "getenv")
 
 
 class Setting(NamedTuple):
@@ -98,7 +96,7 @@ def inherited(instance: Instance, name: str) -> Setting | None:
     is_foreign = workload != instance.workload
     if _is_repeating(setting, frames) or (is_foreign and _is_setting_default(frames)):
         return None
-    if is_foreign and _is_unrelated_read(setting.loader, frames):
+    if is_foreign and _is_unrelated_read(name, setting.loader, frames):
         raise rejected(
             instance,
             f"the environment variable {name!r}, which {setting.loader.co_qualname}() has set in "
@@ -146,11 +144,11 @@ def _is_repeating(setting: Setting, frames: list[FrameType]) -> bool:
     return any(each.f_code is setting.loader and each.f_lineno <= setting.line for each in frames)
 
 
-def _is_unrelated_read(loader: CodeType, frames: list[FrameType]) -> bool:
-    """Return whether the user's code reads one variable, and nothing links it to the loader."""
-    readers = [each for each in frames if each.f_code.co_name not in LOOKUPS]
-    if not readers or is_installed(readers[0].f_code.co_filename):
-        return False  # libraries search the whole environment, as for proxies
+def _is_unrelated_read(name: str, loader: CodeType, frames: list[FrameType]) -> bool:
+    """Return whether the user's code names a variable, and nothing links it to the loader."""
+    readers = [each for each in frames if not is_installed(each.f_code.co_filename)]
+    if not any(name in each.f_code.co_consts for each in readers):
+        return False  # it may only copy or search the whole environment
     return not any(
         each.f_code.co_filename == loader.co_filename
         or loader.co_name in each.f_code.co_names

@@ -156,37 +156,16 @@ async def check_settings_loaded_in_a_thread(cluster: podwire.Cluster) -> None:
 
 
 async def check_pid_files(cluster: podwire.Cluster, directory: Path) -> None:
-    started: list[object] = []
-    is_leader: list[bool] = []
     files = []
 
-    def lock(name: str, flags: int = fcntl.LOCK_NB) -> bool:
-        files.append((directory / name).open("w"))
-        try:
-            fcntl.lockf(files[-1], fcntl.LOCK_EX | flags)
-        except BlockingIOError:
-            return False
-        return True
-
     async def program() -> None:
-        has_won = lock("scheduler.pid")
-        lock("blocks", flags=0)
-        assert lock("raises")
-        if not lock("exits"):
-            sys.exit(1)
-        if not lock("returns"):
-            return
-        is_leader.append(has_won)
-        started.append(podwire.current_pod())
+        files.append((directory / "daemon.pid").open("w"))
+        fcntl.lockf(files[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
         await asyncio.sleep(1000)
 
-    with pytest.warns(UserWarning, match="which another pod has locked too"):  # noqa: PT031
-        async with cluster.serve(program, name="daemon", replicas=3):
-            assert is_leader == [True, False, False]
-            async with cluster.crash(str(started[1])):
-                pass
-            await asyncio.sleep(1)
-            assert (started[3:], is_leader[3:]) == ([started[1]], [False])
+    with pytest.raises(BlockingIOError, match="put the pod's name into the path"):
+        async with cluster.serve(program, name="daemon", replicas=2):
+            pass
     for file in files:
         file.close()
 

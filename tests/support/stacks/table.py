@@ -17,8 +17,6 @@ class Verdict(enum.Enum):
     WORKS = "Works"
     # It raises UsageError, which names ``run()``.
     NEEDS_RUN = "Needs `run()`"
-    # It uses the host's network with a warning that names ``run()``, and fails in strict mode.
-    ESCAPES = "Needs `run()`; only [warns](#native-libraries)"
 
 
 @dataclass(frozen=True)
@@ -48,7 +46,7 @@ class Stack:
         return self.module if self.client is Verdict.WORKS else self.peer
 
 
-WORKS, NEEDS_RUN, ESCAPES = Verdict
+WORKS, NEEDS_RUN = Verdict
 STACKS: Final = (
     Stack("asyncio", "with_asyncio", WORKS, WORKS),
     Stack("aiohttp", "with_aiohttp", WORKS, WORKS),
@@ -68,8 +66,7 @@ STACKS: Final = (
         NEEDS_RUN,
         WORKS,
         "In a thread. Its server uses an [early reference](#early-references). It sees each "
-        "connection error as a reset, and its `TCP_NOTSENT_LOWAT` draws a warning. When the block "
-        "exits, its tasks stop without cleanup.",
+        "connection error as a reset. When the block exits, its tasks stop without cleanup.",
         peer="with_asyncio",
     ),
     Stack(
@@ -92,5 +89,5 @@ STACKS: Final = (
     ),
     Stack("grpcio", "with_grpcio", NEEDS_RUN, NEEDS_RUN),
     Stack("`grpc.aio`", "with_grpcio_aio", NEEDS_RUN, NEEDS_RUN),
-    Stack("pyzmq", "with_pyzmq", NEEDS_RUN, ESCAPES),
+    Stack("pyzmq", "with_pyzmq", NEEDS_RUN, NEEDS_RUN),
 )

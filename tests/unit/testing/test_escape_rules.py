@@ -1,10 +1,11 @@
-"""Which native calls and socket options of served code are reported."""
+"""Which native calls and socket options of served code are rejected."""
 
 from __future__ import annotations
 
 import socket
 import struct
 import types
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -12,7 +13,8 @@ import pytest
 
 from podwire.emulator.base.cpython.native_calls import Call
 from podwire.emulator.base.errors import UsageError
-from podwire.testing.serving.network import entrances, native_code, options
+from podwire.testing.serving import child_environment
+from podwire.testing.serving.network import native_code, options, processes
 from podwire.testing.serving.network.native_code import describe_escape
 from podwire.testing.serving.network.pod import source_address
 
@@ -49,34 +51,52 @@ def test_a_call_that_sends_nothing_is_harmless(call: Call) -> None:
     assert describe_escape(call) is None
 
 
-def test_an_address_from_the_cluster_stays_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(entrances, "ENTRANCES", [entrances.api_entrance("127.0.0.1", 6443)])
-    assert describe_escape(Call("libx.so", "connect", "127.0.0.1", 6443)) is None
-    assert describe_escape(Call("libx.so", "connect", "127.0.0.1", 6444)) is not None
-
-
-@pytest.mark.parametrize(("value", "expected"), [("", True), ("1", True), ("0", False)])
-def test_the_variable_turns_the_check_off(
-    monkeypatch: pytest.MonkeyPatch, value: str, expected: bool
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"args": "git"}, ["git"]),
+        ({"args": [Path("/usr/bin/git"), b"log"]}, ["/usr/bin/git", "log"]),
+        ({"args": ["git", "log"], "executable": "kubectl"}, ["kubectl", "log"]),
+        ({"args": "git log", "shell": True}, ["/bin/sh", "-c", "git log"]),
+        ({"args": "git log", "shell": True, "executable": "bash"}, ["bash", "-c", "git log"]),
+    ],
+)
+def test_a_command_begins_with_the_program_that_is_executed(
+    options: dict[str, Any], expected: list[str]
 ) -> None:
-    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", value)
-    assert native_code.is_enabled() is expected
+    assert processes.command_of(options) == expected
 
 
-@pytest.mark.parametrize("value", ["off", "false", "2", " 0"])
-def test_an_unknown_value_of_the_variable_is_rejected(
-    monkeypatch: pytest.MonkeyPatch, value: str
-) -> None:
-    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", value)
-    with (
-        pytest.raises(UsageError, match=f"PODWIRE_NATIVE_CHECK must be .*, got '{value}'"),
-        native_code.checking_native_code(),
-    ):
-        pass
+def test_a_program_is_allowed_by_its_name_or_its_path() -> None:
+    allowed = processes.program_names(["git", Path("/opt/tool")])
+    programs = ["git", "/usr/bin/git", "/opt/tool", "tool", "/tmp/tool", "git-lfs", "git/sh"]
+    assert [each for each in programs if processes.is_allowed(each, allowed)] == programs[:3]
+
+
+@pytest.mark.parametrize("value", ["git", True, None, [""], [3], [["git", "log"]]])
+def test_allow_programs_must_be_a_list_of_names(value: object) -> None:
+    with pytest.raises(UsageError, match=r"allow_programs must be a list .* such as \['git'\]"):
+        processes.program_names(value)
+
+
+def test_no_variable_of_an_allowed_program_leads_to_a_cluster() -> None:
+    given = {
+        "HOME": "/home/me",
+        "KUBECONFIG": "/other",
+        "KUBERNETES_MASTER": "https://production.invalid",
+        "KUBERNETES_SERVICE_HOST": "10.0.0.1",
+        "KUBE_CONFIG_PATHS": "/a:/home/me/.kube/config",
+        "LANG": "C",
+    }
+    assert child_environment.without_clusters(given, "/empty", ["/home/me/.kube/config"]) == {
+        "HOME": "/empty",
+        "KUBECONFIG": "/empty/.kube/config",
+        "KUBERNETES_MASTER": child_environment.NO_ADDRESS,
+        "LANG": "C",
+    }
 
 
 def test_a_background_call_of_a_pod_keeps_failing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", "1")
     users: dict[str, object] = {}
     report, interceptor = Mock(), Mock()
     replaced = {"_USERS": users, "_ATTEMPTS": {}, "_report": report, "_INTERCEPTOR": interceptor}
@@ -100,14 +120,14 @@ def test_a_background_call_of_a_pod_keeps_failing(monkeypatch: pytest.MonkeyPatc
     assert not allows(1, 80)
 
 
-def test_only_an_option_that_could_change_a_result_counts_as_ignored() -> None:
-    assert options.is_ignored(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 10)
-    assert options.is_ignored(socket.IPPROTO_IP, socket.IP_TTL, struct.pack("i", 1))
-    assert not options.is_ignored(socket.SOL_SOCKET, socket.SO_OOBINLINE, bytes(4))
-    assert not options.is_ignored(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    assert options.is_ignored(socket.IPPROTO_IP, socket.IP_TOS, 16)
-    assert not options.is_ignored(*options.RCVBUF, 4096)
-    assert options.is_ignored(*options.RCVBUF, 4096, socket.SOCK_DGRAM)
+def test_only_an_option_that_could_change_a_result_is_unsupported() -> None:
+    assert options.is_unsupported(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 10)
+    assert options.is_unsupported(socket.IPPROTO_IP, socket.IP_TTL, struct.pack("i", 1))
+    assert not options.is_unsupported(socket.SOL_SOCKET, socket.SO_OOBINLINE, bytes(4))
+    assert not options.is_unsupported(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    assert not options.is_unsupported(socket.IPPROTO_IP, socket.IP_TOS, 16)
+    assert not options.is_unsupported(*options.RCVBUF, 4096)
+    assert not options.is_unsupported(*options.RCVBUF, 4096, socket.SOCK_DGRAM)
 
 
 def test_an_option_is_named_within_its_level() -> None:

@@ -183,9 +183,6 @@ def check_setting(instance: Instance, level: int, option: int, value: Any, kind:
         raise _rejected(instance, level, option)
 
 
-warn_if_ignored, warn_if_unreadable = check_setting, check_readable
-
-
 def _rejected(instance: Instance, level: int, option: int) -> Exception:
     what = f"the socket option {option_name(level, option)}, which is not emulated"
     return rejected(instance, what, "")

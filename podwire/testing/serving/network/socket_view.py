@@ -13,11 +13,11 @@ from podwire.testing.serving.network.options import (
     NODELAY,
     Option,
     check_range,
+    check_readable,
+    check_setting,
     in_format,
     normalized,
     visible_value,
-    warn_if_ignored,
-    warn_if_unreadable,
 )
 from podwire.testing.serving.network.pod import PROTOCOLS
 
@@ -84,7 +84,7 @@ class SocketView:
         self._check_open()
         if (instance := CURRENT.get()) is not None:
             check_range((level, option), value)
-            warn_if_ignored(instance, level, option, value, self.type)
+            check_setting(instance, level, option, value, self.type)
         self.apply_options({(level, option): normalized(value)})
 
     def apply_options(self, values: Mapping[Option, Any]) -> None:
@@ -96,5 +96,5 @@ class SocketView:
         """Return the value that was set, or the default."""
         self._check_open()
         if (instance := CURRENT.get()) is not None:
-            warn_if_unreadable(instance, level, option)
+            check_readable(instance, level, option)
         return in_format(visible_value(self.options, (level, option)), size)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire import UsageError
 from podwire.testing.instances.thread_exit import run_killable
 from podwire.testing.serving import loaded_settings
 from podwire.testing.serving.environment import ENVIRONMENT
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
     Run = Callable[[str, Callable[[], object]], str | None]
 
+VARIABLE = "SHOP_DB"
 PRELUDE = """
 import functools, os, threading, podwire
 done, seen = False, []
@@ -150,7 +152,7 @@ def run(start: Callable[[str], Pod], monkeypatch: pytest.MonkeyPatch) -> Iterato
     def run(name: str, function: Callable[[], object]) -> Any:
         pod = start(name)
         pod(run_killable, pod.instance, function)
-        return pod(dict, os.environ).get("SHOP_DB")
+        return pod(dict, os.environ).get(VARIABLE)
 
     monkeypatch.setattr(loaded_settings, "_SETTINGS", {})
     monkeypatch.setattr(loaded_settings, "_PRIVATE", {})
@@ -185,42 +187,45 @@ def test_a_loader_that_runs_again_replaces_its_settings(run: Run) -> None:
     assert run("shop-1", load) == run("shop-2", load) == "shop-1"
 
 
-def test_another_program_keeps_its_defaults(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_another_program_keeps_its_defaults(run: Run) -> None:
     def like_dotenv() -> None:
         if "SHOP_DB" not in os.environ:
             os.environ["SHOP_DB"] = "own"
-
-    def require() -> None:
-        assert "SHOP_DB" in os.environ
 
     shop, billing = loader(ONCE["cache"]), loader(ONCE["global"])
     for replica in range(2):
         assert run(f"shop-{replica}", shop) == "shop-0"
         assert run(f"billing-{replica}", billing) == "billing-0"
     assert run("mail", like_dotenv) == "own"
-    assert not caplog.text
-    assert run("worker", require) == "billing-0"
-    assert "that load() has set in default/billing" in caplog.text
 
 
-@pytest.mark.parametrize(("name", "expected"), [("SHOP_DB", "1"), ("PODWIRE_STRICT_SERVE", None)])
-def test_the_test_overrides_inherited_settings(
-    run: Run, monkeypatch: pytest.MonkeyPatch, name: str, expected: str | None
-) -> None:
+def test_another_program_inherits_only_from_a_loader_that_it_refers_to(run: Run) -> None:
+    load = loader(ONCE["cache"])
+    related = loader("def load():\n    os.environ['SHOP_DB']", "/app/worker.py")
+    unrelated: dict[str, Any] = {"os": os}
+    exec(compile("def main():\n    os.getenv('SHOP_DB')", "/app/mail.py", "exec"), unrelated)
+    run("shop-0", load)
+    assert run("worker", related) == "shop-0"
+    with pytest.raises(UsageError, match=r"'SHOP_DB', which load\(\) has set in default/shop"):
+        run("mail", unrelated["main"])
+
+
+def test_the_test_overrides_inherited_settings(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     run("shop-0", loader(ONCE["cache"]))
-    monkeypatch.setenv(name, "1")
-    assert run("shop-1", int) == expected
+    monkeypatch.setenv("SHOP_DB", "1")
+    assert run("shop-1", int) == "1"
 
 
-def test_missing_a_private_variable_warns(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_missing_a_private_variable_is_explained(run: Run) -> None:
     load = loader("""
         def load():
-            os.getenv("SHOP_DB")
             if podwire.current_pod() == "shop-0":
                 write()
-            os.getenv("SHOP_DB")
+            os.environ["SHOP_DB"]
     """)
-    assert [run(pod, load) for pod in ("shop-0", "shop-0", "mail")] == ["shop-0", "shop-0", None]
-    assert not caplog.text
-    assert run("shop-1", load) is None
-    assert "'SHOP_DB', which another instance has set at <stdin>:5" in caplog.text
+    run("shop-0", load)
+    with pytest.raises(KeyError, match=r"Another instance .* has set this variable at <stdin>:5"):
+        run("shop-1", load)
+    with pytest.raises(KeyError) as raised:
+        run("mail", load)
+    assert not hasattr(raised.value, "__notes__")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import fcntl
 import os
@@ -12,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.testing.serving.files import pid_files
 from podwire.testing.serving.files.lock_requests import Request
 
 if TYPE_CHECKING:
@@ -40,31 +38,16 @@ def test_getlk_reports_the_merged_range(start: Start, tmp_path: Path) -> None:
             assert found == (fcntl.F_WRLCK, 0, *answer, os.getpid())
 
 
-@pytest.mark.parametrize(
-    ("has_failed", "strict", "is_private"),
-    [(True, "", True), (False, "", False), (True, "1", False)],
-)
-def test_each_pod_can_lock_a_pid_file(
-    start: Start,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    has_failed: bool,
-    strict: str,
-    is_private: bool,
+def test_the_busy_lock_of_a_pid_file_explains_that_pods_share_files(
+    start: Start, tmp_path: Path
 ) -> None:
-    monkeypatch.setenv("PODWIRE_STRICT_SERVE", strict)
     one, other = start("one"), start("other")
     path = tmp_path / "app.pid"
-    pid_files.begin_start(other.instance, {}, is_first=True)
     with one(open, path, "w") as mine, other(open, path, "w") as theirs:
         one(fcntl.lockf, mine, TRY)
-        with pytest.raises(BlockingIOError):
+        with pytest.raises(BlockingIOError) as raised:
             other(fcntl.lockf, theirs, TRY)
-        assert pid_files.end_start(other.instance, has_failed=has_failed) is is_private
-        found = other(fcntl.fcntl, theirs, fcntl.F_GETLK, Request(fcntl.F_WRLCK).pack())
-        assert (Request.unpack(found).kind == fcntl.F_UNLCK) is is_private
-        with contextlib.nullcontext() if is_private else pytest.raises(BlockingIOError):
-            other(fcntl.lockf, theirs, TRY)
+    assert "put the pod's name into the path" in raised.value.__notes__[0]
 
 
 def test_record_locks_exclude_the_test_in_both_directions(start: Start, tmp_path: Path) -> None:

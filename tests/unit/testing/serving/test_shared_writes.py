@@ -27,7 +27,7 @@ INSERT = "INSERT INTO t VALUES (1)"
 
 
 @pytest.mark.parametrize(
-    ("steps", "rows", "warns"),
+    ("steps", "rows", "is_reported"),
     [
         ("dead", 0, False),
         ("dead commit dead dead", 1, False),
@@ -38,7 +38,7 @@ INSERT = "INSERT INTO t VALUES (1)"
     ],
 )
 def test_a_transaction_is_rolled_back_if_only_the_dead_pod_has_written(
-    start: Start, caplog: pytest.LogCaptureFixture, steps: str, rows: int, warns: bool
+    start: Start, caplog: pytest.LogCaptureFixture, steps: str, rows: int, is_reported: bool
 ) -> None:
     pods = {"dead": start("dead"), "living": start("living")}
     with contextlib.closing(sqlite3.connect(":memory:")) as database:
@@ -52,7 +52,7 @@ def test_a_transaction_is_rolled_back_if_only_the_dead_pod_has_written(
                 pods[step](database.cursor().execute, INSERT)
         pods["dead"].die()
         assert database.execute("SELECT count(*) FROM t").fetchone() == (rows,)
-    assert ("is not rolled back" in caplog.text) == warns
+    assert ("is not rolled back" in caplog.text) == is_reported
 
 
 @pytest.mark.parametrize("mode", ["a", "w+"])
@@ -121,7 +121,7 @@ def test_only_the_unfinished_read_of_a_crashed_pod_loses_its_lock(
 
 
 @pytest.mark.parametrize("is_finished", [False, True])
-def test_a_read_that_is_restricted_to_another_thread_draws_a_warning(
+def test_a_read_that_is_restricted_to_another_thread_is_reported(
     start: Start, caplog: pytest.LogCaptureFixture, is_finished: bool
 ) -> None:
     pod = start("dead")
