@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import select
 import socket
 import subprocess
 import sys
 import threading
 import time
 import urllib.request
-import warnings
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -21,11 +21,10 @@ import pytest
 from aiohttp import web
 
 import podwire
-from podwire import Cluster
-from podwire.testing.instances.errors import ServedCodeWarning
+from podwire import Cluster, UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
     Check = Callable[[Cluster], Awaitable[None]]
     Run = Callable[[Check], None]
@@ -72,16 +71,6 @@ def run(request: pytest.FixtureRequest) -> Run:
     return lambda check: podwire.run(lambda: check(cluster))
 
 
-@contextlib.contextmanager
-def user_warnings() -> Generator[list[str]]:
-    """Collect the warnings about served code, with a filter that would raise them."""
-    texts: list[str] = []
-    with warnings.catch_warnings(record=True) as seen:
-        warnings.simplefilter("error", ServedCodeWarning)
-        yield texts
-    texts += [str(each.message) for each in seen if each.category is ServedCodeWarning]
-
-
 def create_bank() -> web.Application:
     async def page(_: web.Request) -> web.Response:
         return web.Response(text="open")
@@ -114,29 +103,41 @@ async def with_udp(url: str) -> None:
         assert sock.sendto(b"x", ("127.0.0.1", urlsplit(url).port)) == 1
 
 
-async def test_each_client_of_a_host_url_warns_once_in_a_pod_only(running: Cluster) -> None:
-    async def twice(client: Callable[[str], Awaitable[None]], url: str) -> None:
-        await client(url)
-        await client(url)
+async def quietly(function: Callable[..., Awaitable[object]], *args: object) -> None:
+    """Hide an error, as a program with a fallback does."""
+    with contextlib.suppress(Exception):
+        await function(*args)
 
+
+async def test_each_client_of_a_host_url_is_rejected_in_a_pod_only(running: Cluster) -> None:
     async with running.serve(create_bank, name="bank", port=80):
         url = await running.url("bank")
         for client in (with_aiohttp, with_httpx, with_urllib, with_udp):
-            with user_warnings() as texts:
-                await running.call(twice, client, url)
-            (text,) = texts
-            assert text.startswith("served code in pod default/")
-            assert f"sends to {urlsplit(url).netloc}, the address from url()" in text
-            assert "faults, NetworkPolicies and service account do not apply" in text
-            assert "bank.default:80" in text
-        with user_warnings() as texts:
-            async with running.serve(asyncio.Event().wait, name="idle"):
-                await with_aiohttp(url)
-                await with_urllib(url)
-        assert texts == []
+            with pytest.raises(UsageError, match=r"bank\.default:80, or .* run\(\)") as raised:
+                await running.call(quietly, client, url)
+            assert f"use {urlsplit(url).netloc}, the address from url()" in str(raised.value)
+        async with running.serve(asyncio.Event().wait, name="idle"):
+            await with_aiohttp(url)
+            await with_urllib(url)
 
 
-async def test_a_connection_that_the_test_has_opened_warns(running: Cluster) -> None:
+def test_a_server_of_the_test_is_rejected_and_other_ports_are_refused(run: Run) -> None:
+    async def check(cluster: Cluster) -> None:
+        for client in (with_aiohttp, with_httpx, with_urllib):
+            for host in ("127.0.0.1", "localhost"):
+                with pytest.raises(UsageError, match=rf":{port}, a server of the test.* run\(\)"):
+                    await cluster.call(quietly, client, f"http://{host}:{port}/")
+        with pytest.raises(ConnectionRefusedError):
+            await cluster.call(asyncio.open_connection, *unused.getsockname())
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as unused:
+        port = listener.getsockname()[1]
+        unused.bind(("127.0.0.1", 0))
+        run(check)
+        assert not select.select([listener], [], [], 0)[0]
+
+
+async def test_a_connection_that_the_test_has_opened_is_rejected(running: Cluster) -> None:
     async with running.serve(create_bank, name="bank", port=80):
         url = urlsplit(await running.url("bank"))
         reader, writer = await asyncio.open_connection(url.hostname, url.port)
@@ -145,45 +146,30 @@ async def test_a_connection_that_the_test_has_opened_warns(running: Cluster) -> 
             writer.write(b"GET / HTTP/1.0\r\n\r\n")
             return await reader.read()
 
-        with user_warnings() as texts, contextlib.closing(writer):
-            assert (await running.call(request)).endswith(b"open")
-    (text,) = texts
-    assert url.netloc in text
+        with contextlib.closing(writer), pytest.raises(UsageError, match=url.netloc):
+            await running.call(quietly, request)
 
 
-async def test_the_api_clients_of_the_test_warn_in_a_pod(running: Cluster, admin: Any) -> None:
+async def test_the_api_clients_of_the_test_are_rejected(running: Cluster, admin: Any) -> None:
     from kubernetes_asyncio.client import VersionApi
-
-    async def use(request: Callable[[], Awaitable[object]]) -> None:
-        await request()
 
     async with await running.api_client() as official:
         for request in (admin.version, VersionApi(official).get_code):
             await request()  # leaves a connection in the pool
-            with user_warnings() as texts:
-                await running.call(use, request)
-            (text,) = texts
-            assert "the test's address of the API server" in text
+            with pytest.raises(UsageError, match="the test's address of the API server"):
+                await running.call(quietly, request)
+            await request()
 
 
-async def test_the_cluster_object_acts_for_the_test_without_a_warning(running: Cluster) -> None:
-    async def store() -> None:
+async def test_the_cluster_object_acts_for_the_test(running: Cluster) -> None:
+    async def use_cluster() -> str:
         await running.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
-
-    with user_warnings() as texts:
-        await running.call(store)
-    assert texts == []
-
-
-async def test_a_fault_that_served_code_injects_draws_no_warning(running: Cluster) -> None:
-    async def inject() -> None:
         async with running.hang("bank"):
             pass
+        return (await running.kubectl("get", "configmap", "a", "-o", "name")).stdout
 
     async with running.serve(create_bank, name="bank", port=80):
-        with user_warnings() as texts:
-            await running.call(inject)
-    assert not texts
+        assert await running.call(use_cluster) == "configmap/a\n"
 
 
 def test_a_sync_cluster_acts_for_the_test_in_the_thread_of_a_pod(running: Cluster) -> None:
@@ -195,12 +181,10 @@ def test_a_sync_cluster_acts_for_the_test_in_the_thread_of_a_pod(running: Cluste
             return cluster._do(read())
 
     with (
-        user_warnings() as texts,
         podwire.SyncCluster(cluster=running) as cluster,
         cluster.serve(create_bank, name="bank", port=80),
     ):
         assert cluster.call(asyncio.to_thread, read_host_name) == socket.gethostname()
-    assert not texts
 
 
 async def test_an_operator_and_the_test_keep_their_kr8s_accounts(
@@ -217,12 +201,10 @@ async def test_an_operator_and_the_test_keep_their_kr8s_accounts(
         errors.append(str(raised.value))
         await asyncio.Event().wait()
 
-    with user_warnings() as texts:
-        async with running.serve(operator, name="operator"):
-            await running.until(lambda: errors, timeout=60)
-            assert (await kr8s.asyncio.objects.Pod.get("operator")).api is admin
+    async with running.serve(operator, name="operator"):
+        await running.until(lambda: errors, timeout=60)
+        assert (await kr8s.asyncio.objects.Pod.get("operator")).api is admin
     assert "system:serviceaccount:default:default" in errors[0]
-    assert texts == []
     assert await kr8s.asyncio.api() is admin
 
 
@@ -254,13 +236,12 @@ def test_each_kr8s_client_belongs_to_one_instance(run: Run) -> None:
                 pass
             await cluster.until(lambda: len(clients) == 3, timeout=60)
 
-    with user_warnings() as texts:
-        run(check)
-    assert (len(set(map(id, clients))), texts) == (3, [])
+    run(check)
+    assert len(set(map(id, clients))) == 3
     assert clients[0].auth.token != clients[1].auth.token
 
 
-def test_a_kr8s_client_with_arguments_is_the_default_of_its_pod_or_warns(run: Run) -> None:
+def test_a_kr8s_client_with_arguments_is_the_default_of_one_program(run: Run) -> None:
     import kr8s.asyncio
 
     clients: list[Any] = []
@@ -270,14 +251,10 @@ def test_a_kr8s_client_with_arguments_is_the_default_of_its_pod_or_warns(run: Ru
         return await kr8s.asyncio.api()
 
     async def check(cluster: Cluster) -> None:
-        with user_warnings() as texts:
-            assert await cluster.call(operator) is clients[0]
-        assert texts == []
-        with user_warnings() as texts:
-            await cluster.call(operator)
-        (text,) = texts
-        assert "shares a kr8s client" in text
-        assert "run()" in text
+        assert await cluster.call(operator, pod="shop-0") is clients[0]
+        await cluster.call(operator, pod="shop-1")
+        with pytest.raises(UsageError, match=r"shares a kr8s client.* default/shop.* run\(\)"):
+            await cluster.call(operator, pod="mail")
 
     run(check)
 
@@ -293,17 +270,16 @@ async def test_replicas_get_separate_synchronous_kr8s_clients(running: Cluster) 
         versions.extend([kr8s.version() for _ in range(5)])
         time.sleep(3600)
 
-    with user_warnings() as texts:
-        # The second block needs the background thread that a pod of the first one has started.
-        for count in (10, 20):
-            async with running.serve(operator, name=f"sync-{count}", replicas=2):
-                await running.until(lambda count=count: len(versions) == count, timeout=60)
-    assert (len(set(map(id, clients))), texts) == (4, [])
+    # The second block needs the background thread that a pod of the first one has started.
+    for count in (10, 20):
+        async with running.serve(operator, name=f"sync-{count}", replicas=2):
+            await running.until(lambda count=count: len(versions) == count, timeout=60)
+    assert len(set(map(id, clients))) == 4
     clients.clear()
     gc.collect()  # reports connections that are still open
 
 
-async def test_a_hang_that_stops_the_thread_of_kr8s_warns(
+async def test_a_hang_that_stops_other_calls_of_kr8s_fails(
     running: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     from kr8s._async_utils import Portal
@@ -320,15 +296,19 @@ async def test_a_hang_that_stops_the_thread_of_kr8s_warns(
         Portal().call(busy_call)
         time.sleep(3600)
 
-    with user_warnings() as texts:
+    async def block() -> None:
         async with running.serve(operator, name="busy"):
-            try:
-                await running.until(has_begun.is_set, timeout=60)
-                async with running.hang("busy"):
+            await running.until(has_begun.is_set, timeout=60)
+            async with running.hang("busy"):
+                other = asyncio.create_task(asyncio.to_thread(Portal().call, asyncio.sleep, 0))
+                try:
                     await running.until(lambda: "is frozen" in caplog.text, timeout=60)
-            finally:
-                may_end.set()
-    assert any("is frozen in a call of kr8s" in text and "run()" in text for text in texts)
+                finally:
+                    may_end.set()
+            await other
+
+    with pytest.raises(UsageError, match=r"is frozen in a call of kr8s.* run\(\)"):
+        await block()
 
 
 LATE_IMPORT = """
@@ -355,9 +335,12 @@ podwire.run(main, time="virtual")
 """
 
 
-def test_kr8s_is_imported_by_a_pod_and_its_synchronous_api_warns_in_virtual_time() -> None:
+def test_kr8s_is_imported_by_a_pod_and_its_synchronous_api_fails_in_virtual_time() -> None:
     command = [sys.executable, "-c", LATE_IMPORT]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert result.returncode == 0, result.stderr
-    assert "default/operator uses kr8s's synchronous API" in result.stderr
+    assert result.returncode == 1, result.stderr
+    assert (
+        "UsageError: served code in pod default/operator uses kr8s's synchronous API"
+        in result.stderr
+    )
     assert "shares a kr8s client" not in result.stderr

@@ -1,4 +1,4 @@
-"""Native code, child processes and other event loops do not leave a pod unnoticed."""
+"""Native code, socket options and other event loops do not leave a pod."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import concurrent.futures
 import contextlib
 import ctypes
 import errno
-import functools
 import multiprocessing
 import multiprocessing.pool
 import os
@@ -18,7 +17,6 @@ import socket
 import struct
 import subprocess
 import sys
-import threading
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -28,40 +26,22 @@ import pytest
 import uvloop
 
 import podwire
+from podwire import UsageError
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.testing.instances.errors import COLLECTORS, ServedError
 from podwire.testing.instances.instance import outside_pods
-from podwire.testing.serving import loaded_settings, strictness
 from tests.e2e.testing.test_served_network import in_virtual_time, pod, run, running
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from podwire import Cluster
     from tests.e2e.testing.test_served_network import Check
 
 __all__ = ["run", "running"]
-pytestmark = [
-    pytest.mark.e2e,
-    pytest.mark.filterwarnings("ignore:.*served code in pod|Rejected call"),
-    pytest.mark.filterwarnings("ignore:.*is multi-threaded, use of fork:DeprecationWarning"),
-]
+pytestmark = pytest.mark.e2e
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 LIMIT_S = 0.04
-
-
-@pytest.fixture
-def reports() -> Iterator[list[ServedError]]:
-    """What the ``serve`` blocks of the test report when they exit."""
-    COLLECTORS.append([])
-    yield COLLECTORS[-1]
-    COLLECTORS.pop()
-
-
-@pytest.fixture
-def strict(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PODWIRE_STRICT_SERVE", "1")
 
 
 def connect_in_c(port: int) -> int:
@@ -83,9 +63,8 @@ def start_grpc_server() -> int:
 
 
 @pytest.mark.thorough("real")
-@pytest.mark.usefixtures("strict")
 def test_native_code_is_rejected_only_in_pods(
-    run: Callable[[Check], None], reports: list[ServedError]
+    run: Callable[[Check], None], caplog: pytest.LogCaptureFixture
 ) -> None:
     async def check(cluster: Cluster) -> None:
         async with pod(cluster, "a") as (in_a, _), pod(cluster, "b") as (in_b, _):
@@ -101,20 +80,16 @@ def test_native_code_is_rejected_only_in_pods(
         unused.bind(("127.0.0.1", 0))
         assert connect_in_c(port) == 0  # the function is resolved before the block
         listener.accept()[0].close()
-        run(check)
+        with pytest.raises(UsageError, match=r"cannot use native code .* run\(\)"):
+            run(check)
 
     assert start_grpc_server() > 0
-    of_b, of_a = reports
-    assert of_a.is_fatal
-    assert of_b.is_fatal
-    assert f"default/a cannot use native code (ctypes) to connect to 127.0.0.1:{port}" in of_a.text
-    assert "default/b cannot use native code (cygrpc" in of_b.text
-    assert "run()" in of_b.text
+    assert f"a cannot use native code (ctypes) to connect to 127.0.0.1:{port}" in caplog.text
+    assert "default/b cannot use native code (cygrpc" in caplog.text
 
 
-@pytest.mark.usefixtures("strict")
 def test_a_background_thread_belongs_to_the_last_user_of_its_library(
-    reports: list[ServedError],
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     # A reference from before the block bypasses the early error for channels.
     open_channel = grpc._channel.Channel.__init__
@@ -149,10 +124,10 @@ def test_a_background_thread_belongs_to_the_last_user_of_its_library(
         socket.create_server(("127.0.0.1", 0)) as for_test,
         socket.create_server(("127.0.0.1", 0)) as for_pod,
     ):
-        in_virtual_time(check)
-        (report,) = [each for each in reports if "to connect to" in each.place]
-        assert f":{for_pod.getsockname()[1]} on the host" in report.place
-        assert report.is_fatal
+        with pytest.raises(UsageError, match="cannot use native code"):
+            in_virtual_time(check)
+        (report,) = {each for each in caplog.messages if "to connect to" in each}
+        assert f":{for_pod.getsockname()[1]} on the host" in report
 
 
 def outcome(call: Callable[[], object]) -> tuple[object, bool]:
@@ -242,10 +217,10 @@ def cluster_is_virtual() -> bool:
     return isinstance(asyncio.get_running_loop(), SimLoop)
 
 
-def test_options_and_addresses_of_sockets(reports: list[ServedError]) -> None:
+def test_options_and_addresses_of_sockets() -> None:
     async def own_address() -> Any:
         with socket.socket(type=socket.SOCK_DGRAM) as udp:
-            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 10)
+            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             udp.connect((b, 53))
             assert udp.getpeername() == (b, 53)
             with pytest.raises(BrokenPipeError):
@@ -255,7 +230,7 @@ def test_options_and_addresses_of_sockets(reports: list[ServedError]) -> None:
     async def connect_with_keepalive() -> Any:
         reader, writer = await asyncio.open_connection(b, 80)
         sock = writer.get_extra_info("socket")
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1000)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -274,142 +249,40 @@ def test_options_and_addresses_of_sockets(reports: list[ServedError]) -> None:
 
     b = ""
     in_virtual_time(check)
-    first, second = reports
-    assert "default/a sets the socket option SO_RCVLOWAT, which is not emulated" in first.text
-    assert "TCP_MAXSEG" in second.text
-    assert not first.is_fatal
 
 
-def submit_to_process(context: Any) -> int:
-    with concurrent.futures.ProcessPoolExecutor(1, context) as pool:
-        return pool.submit(pow, 2, 10).result()
+def test_an_option_that_is_not_emulated_is_rejected() -> None:
+    async def set_on_plain_socket() -> None:
+        with socket.socket() as sock, contextlib.suppress(UsageError):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 10)
 
-
-def start_process(context: Any) -> None:
-    context.Process(target=int).start()
-
-
-def report_setting(results: Any) -> None:
-    time.sleep(0.001)
-    results.put(os.environ["SHOP_MODE"])
-
-
-def test_processes_run_with_a_warning_in_virtual_time(
-    reports: list[ServedError], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    seen: list[object] = []
-
-    @functools.cache
-    def load_settings() -> None:
-        os.environ["SHOP_MODE"] = "test"
-
-    async def main() -> None:
-        load_settings()
-        # On Python 3.11, a process that is forked in a thread pool always exits with 1.
-        threading.Thread(target=use_children).start()
-        await asyncio.sleep(9999)
-
-    def use_children() -> None:
-        seen.append(subprocess.check_output("echo $SHOP_MODE", shell=True))
-        fork, spawn = multiprocessing.get_context("fork"), multiprocessing.get_context("spawn")
-        results = fork.Queue()
-        for child in (
-            fork.Process(target=report_setting, args=(results,)),
-            spawn.Process(target=exec, args=("import os; os.environ['SHOP_MODE']",)),
-        ):
-            child.start()
-            child.join()
-            seen.append(child.exitcode)
-        seen.append(results.get())
+    async def read_from_transport() -> None:
+        _, writer = await asyncio.open_connection("a", 80)
+        with contextlib.closing(writer):
+            writer.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
 
     async def check(cluster: Cluster) -> None:
-        async with cluster.serve(main, name="a", replicas=2):
-            assert seen == [b"test\n", 0, 0, "test"] * 2
-
-    monkeypatch.setattr(loaded_settings, "_SETTINGS", {})
-    in_virtual_time(check, dns=False)
-    assert subprocess.check_output("echo $SHOP_MODE", shell=True) == b"\n"
-    assert ["uses a subprocess" in each.text for each in reports] == [True, True]
-    assert not any(each.is_fatal for each in reports)
-
-
-def test_a_search_fails_only_for_a_process_that_survives_a_crash(
-    reports: list[ServedError],
-) -> None:
-    fork = multiprocessing.get_context("fork")
-    joined, survivor = fork.Process(target=int), fork.Process(target=signal.pause, daemon=True)
-
-    async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (in_a, _), pod(cluster, "b") as (in_b, _):
-            await in_a(lambda: asyncio.to_thread(joined.start))
-            await in_b(lambda: asyncio.to_thread(survivor.start))
-            joined.join()
-            async with cluster.crash("a"), cluster.crash("b"):
-                survivor.kill()
-                survivor.join()
-
-    with strictness.searching():
-        in_virtual_time(check, dns=False)
-    (fatal,) = [each for each in reports if each.is_fatal]
-    assert "default/b cannot use multiprocessing in a search" in fatal.text
-
-
-@pytest.mark.parametrize("is_search", [False, True])
-def test_a_native_client_reaches_the_tests_server_outside_a_search(
-    reports: list[ServedError], is_search: bool
-) -> None:
-    async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (inside, _):
-            error = await inside(lambda: asyncio.to_thread(connect_in_c, port))
-            assert error == (errno.EACCES if is_search else 0)
-
-    mode = strictness.searching() if is_search else contextlib.nullcontext()
-    with socket.create_server(("127.0.0.1", 0)) as listener, mode:
-        port = listener.getsockname()[1]
-        in_virtual_time(check, dns=False)
-    (report,) = reports
-    assert f"native code (ctypes) to connect to 127.0.0.1:{port}" in report.text
-    assert report.is_fatal is is_search
-
-
-@pytest.mark.usefixtures("strict")
-def test_processes_are_rejected_in_virtual_time(reports: list[ServedError]) -> None:
-    fork = multiprocessing.get_context("fork")
-    pools: list[Callable[[], object]] = [
-        functools.partial(submit_to_process, fork),
-        functools.partial(fork.Pool, 1),
-        functools.partial(multiprocessing.pool.ThreadPool, 1),
-    ]
-    children: list[Callable[[], object]] = [lambda: os.fork() or os._exit(0)]
-    for method in multiprocessing.get_all_start_methods():
-        children.append(functools.partial(start_process, multiprocessing.get_context(method)))
-
-    async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (inside, _):
-            for call in (*pools, *children):
-                with pytest.raises(podwire.NotSimulatedError, match=r"virtual time.*run\(\)"):
-                    await inside(functools.partial(asyncio.to_thread, call))
-            assert await inside(lambda: asyncio.to_thread(subprocess.call, ["false"])) == 1
-        for call in pools:
-            with pytest.raises(podwire.NotSimulatedError, match="use a ThreadPoolExecutor"):
-                await asyncio.to_thread(call)
+        with pytest.raises(UsageError, match=r"SO_RCVLOWAT, which is not emulated.* run\(\)"):
+            await cluster.call(set_on_plain_socket)
+        async with pod(cluster, "a"):
+            with pytest.raises(UsageError, match="TCP_MAXSEG, which is not emulated"):
+                await cluster.call(read_from_transport)
 
     in_virtual_time(check)
-    *rejections, warning = reports
-    assert {each.is_fatal for each in rejections} == {True}
-    assert "uses a subprocess" in warning.text
-    assert not warning.is_fatal
 
 
-async def test_a_process_pool_of_the_test_is_reported_in_real_time(
-    running: Cluster, reports: list[ServedError]
-) -> None:
-    with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
-        assert pool.submit(pow, 2, 3).result() == 8
-        async with pod(running, "a") as (inside, _):
-            assert await inside(lambda: asyncio.wrap_future(pool.submit(pow, 2, 10))) == 1024
-    (report,) = reports
-    assert "default/a uses a subprocess, which runs on the host" in report.text
+def test_the_test_cannot_start_a_pool_in_virtual_time() -> None:
+    def submit_to_process() -> None:
+        with concurrent.futures.ProcessPoolExecutor(1, fork) as pool:
+            pool.submit(int)
+
+    async def main() -> None:
+        for start in (submit_to_process, fork.Pool, multiprocessing.pool.ThreadPool):
+            with pytest.raises(podwire.NotSimulatedError, match="use a ThreadPoolExecutor"):
+                await asyncio.to_thread(start)
+
+    fork = multiprocessing.get_context("fork")
+    podwire.run(main, time="virtual")
 
 
 STALLING = """

@@ -13,7 +13,6 @@ import select
 import selectors
 import socket
 import ssl
-import subprocess
 import sys
 import time
 import types
@@ -223,26 +222,6 @@ def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> 
     run(check)
 
 
-async def test_subprocesses_and_host_urls_keep_working(caplog: pytest.LogCaptureFixture) -> None:
-    async def start_processes() -> tuple[int, int]:
-        command = (sys.executable, "-S", "-c", "raise SystemExit(3)")
-        process = await asyncio.create_subprocess_exec(*command)
-        return await process.wait(), await asyncio.to_thread(subprocess.call, command)
-
-    async def get(url: str) -> str:
-        async with aiohttp.ClientSession() as session:
-            return await fetch(session, url)
-
-    async with Cluster(nodes=1) as cluster, pod(cluster, "a") as (inside, address):
-        assert await inside(start_processes) == (3, 3)
-        url = await cluster.url("a")
-        assert await inside(lambda: get(url)) == await get(url) != address
-
-    (warning,) = [each for each in caplog.messages if "subprocess" in each]
-    assert "default/a" in warning
-    assert "run()" in warning
-
-
 def read(url: str) -> str:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(url, timeout=30) as response:
@@ -296,8 +275,6 @@ def test_threads_wait_for_readiness(run: Callable[[Check], None]) -> None:
                         assert select.select([sock], [sock], [], 0) == ([sock], [sock], [])
                         assert sock.recv(1) == b"!"
                     assert time.monotonic() - began < 30
-        command = (sys.executable, "-IS", "-c", "print(1)")
-        assert subprocess.run(command, capture_output=True, check=True).stdout == b"1\n"
 
     async def check(cluster: Cluster) -> None:
         async with cluster.serve(slow, name="slow", port=7), pod(cluster, "a") as (inside, _):

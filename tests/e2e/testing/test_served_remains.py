@@ -7,7 +7,6 @@ import ctypes
 import fcntl
 import os
 import shutil
-import socket
 import struct
 import subprocess
 import sys
@@ -18,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from aiohttp import web
 
-from tests.e2e.testing.test_served_escapes import reports
+from podwire import UsageError
 from tests.e2e.testing.test_served_network import in_virtual_time, run, running
 from tests.support.paths import ROOT
 
@@ -27,11 +26,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire import Cluster
-    from podwire.testing.instances.errors import ServedError
     from tests.e2e.testing.test_served_network import Check
 
-__all__ = ["reports", "run", "running"]
-pytestmark = [pytest.mark.e2e, pytest.mark.filterwarnings("ignore:served code in pod")]
+__all__ = ["run", "running"]
+pytestmark = pytest.mark.e2e
 
 LIBC = ctypes.CDLL(None)
 FOREVER_S = 9999
@@ -68,9 +66,7 @@ def is_locked(path: Path) -> bool:
 
 
 @pytest.mark.parametrize("kind", ["task", "thread"])
-def test_a_crash_releases_only_the_native_locks_of_its_pod(
-    tmp_path: Path, reports: list[ServedError], kind: str
-) -> None:
+def test_a_crash_releases_only_the_native_locks_of_its_pod(tmp_path: Path, kind: str) -> None:
     opened: dict[str, int] = {}
 
     def lock(name: str) -> None:
@@ -97,21 +93,20 @@ def test_a_crash_releases_only_the_native_locks_of_its_pod(
                 locked = {name for name in opened if is_locked(tmp_path / name)}
                 assert locked == {"app-1", "test"}
 
-    in_virtual_time(check)
+    with pytest.raises(UsageError, match=r"run\(\)") as raised:
+        in_virtual_time(check)
     for number in opened.values():
         os.close(number)
-    (report,) = reports
-    assert f"native code keeps {tmp_path / 'app-0'} open" in report.text
-    assert "run()" in report.text
+    assert f"native code keeps {tmp_path / 'app-0'} open" in str(raised.value)
 
 
 @pytest.mark.thorough("real-task", "real-application")
 @pytest.mark.parametrize("kind", ["task", "thread", "application"])
-def test_a_crash_runs_no_native_destructor_and_warns_of_the_open_files(
+def test_a_crash_runs_no_native_destructor_and_fails_for_the_open_files(
     run: Callable[[Check], None],
     library: Path,
     tmp_path: Path,
-    reports: list[ServedError],
+    caplog: pytest.LogCaptureFixture,
     kind: str,
 ) -> None:
     # A copy has its own table.  The calls of a PyDLL keep the interpreter's lock.
@@ -148,15 +143,16 @@ def test_a_crash_runs_no_native_destructor_and_warns_of_the_open_files(
             assert contents(tmp_path) == {"data": "o", "journal": "", "marker": ""}
 
     def is_named(path: Path) -> bool:
-        return any(f"keeps {path} open" in report.text for report in reports)
+        return f"keeps {path} open" in caplog.text
 
     threads = set(threading.enumerate())
-    run(check)
+    with pytest.raises(UsageError, match="has crashed, but native code keeps"):
+        run(check)
     for each in set(threading.enumerate()) - threads:
         each.join(10)
         assert not each.is_alive()  # Python would wait for it when it exits
-    warned = [name for name in ("data", "journal", "marker") if is_named(tmp_path / name)]
-    assert warned == ["data", "journal"]
+    named = [name for name in ("data", "journal", "marker") if is_named(tmp_path / name)]
+    assert named == ["data", "journal"]
 
 
 DIALING = """
@@ -176,7 +172,10 @@ async def check():
         async with cluster.serve(main, name="app"):
             pass
 
-podwire.run(check, time="virtual")
+try:
+    podwire.run(check, time="virtual")
+except podwire.UsageError as error:
+    print(error)
 library.wait_for_attempts(0 if select.select([listener], [], [], 0)[0] else 5)
 print(len(select.select([listener], [], [], 0)[0]))
 library.dial(port)
@@ -186,32 +185,10 @@ print(len(select.select([listener], [], [], 0)[0]))
 """
 
 
-def test_the_retries_of_a_background_thread_never_reach_the_host(
-    library: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PODWIRE_NATIVE_CHECK", "1")
-    output, errors = run_python(DIALING, library)
-    assert output == "0\n0\n"
-    assert "default/app cannot use native code (libstore.so) to connect to 127.0.0.1" in errors
-
-
-def test_a_background_thread_reaches_the_host_with_a_warning(
-    library: Path, reports: list[ServedError]
-) -> None:
-    async def main() -> None:
-        ctypes.CDLL(str(library)).dial(ctypes.c_long(listener.getsockname()[1]))
-        await asyncio.sleep(FOREVER_S)
-
-    async def check(cluster: Cluster) -> None:
-        async with cluster.serve(main, name="app"):
-            listener.accept()[0].close()
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(60)
-        in_virtual_time(check, dns=False)
-    (report,) = reports
-    assert "default/app uses native code (libstore.so) to connect to 127.0.0.1" in report.text
-    assert not report.is_fatal
+def test_the_retries_of_a_background_thread_never_reach_the_host(library: Path) -> None:
+    error, *connections = run_python(DIALING, library)[0].splitlines()
+    assert connections == ["0", "0"]
+    assert "default/app cannot use native code (libstore.so) to connect to 127.0.0.1" in error
 
 
 PACKAGES = {
@@ -281,6 +258,6 @@ def test_the_exit_handler_of_a_package_serves_only_the_living(tmp_path: Path) ->
         "test.done": "kept end",
         "handler": "ran",
     }
-    (warning,) = [line for line in errors.splitlines() if "ServedCodeWarning:" in line]
+    (warning,) = [line for line in errors.splitlines() if "An exit handler" in line]
     assert f"handler of scratch changes {results / 'scratch'}, possibly on behalf of pod" in warning
     assert "run()" in warning

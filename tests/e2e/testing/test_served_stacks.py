@@ -20,14 +20,13 @@ import trio  # before any served code can import it, which would give it the hoo
 import zmq
 
 from podwire import PodwireError, UsageError
-from podwire.testing.instances.errors import ServedCodeWarning
 from podwire.testing.instances.thread_exit import MAX_SAME_KILLS
 from podwire.testing.serving.network.unhooked import DELIVERY_S
 from tests.e2e.testing.test_served_network import in_virtual_time, run, running
 from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT
 from tests.support.stacks import GREETING, load
-from tests.support.stacks.table import ESCAPES, NEEDS_RUN, STACKS, WORKS, Stack
+from tests.support.stacks.table import NEEDS_RUN, STACKS, WORKS, Stack
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -39,7 +38,6 @@ __all__ = ["run", "running"]
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.slow,
-    pytest.mark.filterwarnings("ignore:.*served code in pod|Rejected call"),
 ]
 
 PORT = 8000
@@ -109,13 +107,8 @@ def test_a_server_restarts_after_a_crash(stack: Stack) -> None:
 
 
 @each_stack(lambda stack: stack.server is NEEDS_RUN)
-@pytest.mark.parametrize("strict", ["0", "1"], ids=["default", "strict"])
-@pytest.mark.thorough("real-strict-*")
 @pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")  # gevent's rejected listener
-def test_an_unsupported_server_names_run(
-    stack: Stack, strict: str, run: Callable[[Check], None], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PODWIRE_STRICT_SERVE", strict)
+def test_an_unsupported_server_names_run(stack: Stack, run: Callable[[Check], None]) -> None:
     serve = bound(stack.module, "serve", ON_HOST)
 
     async def check(cluster: Cluster) -> None:
@@ -136,21 +129,6 @@ def test_an_unsupported_client_names_run(stack: Stack, run: Callable[[Check], No
                 await cluster.call(bound(stack.module, "request", host))
 
     run(check)
-
-
-@each_stack(lambda stack: stack.client is ESCAPES)
-def test_a_client_on_the_hosts_network_draws_a_warning(
-    stack: Stack, run: Callable[[Check], None]
-) -> None:
-    async def check(cluster: Cluster) -> None:
-        assert await cluster.call(bound(stack.module, "request", ON_HOST)) == GREETING
-
-    with subprocess.Popen(command(stack, "serve", ON_HOST), cwd=ROOT) as server:
-        try:
-            with pytest.warns(ServedCodeWarning, match=r"on the host's network.* with run\(\)"):
-                run(check)
-        finally:
-            server.kill()
 
 
 def command(stack: Stack, function: str, host: str) -> list[str]:
@@ -189,7 +167,6 @@ def test_an_early_accept_names_run_in_the_message_itself(run: Callable[[Check], 
     run(check)
 
 
-@pytest.mark.filterwarnings("ignore:served code in pod default/hidden cannot accept")
 def test_an_early_accept_whose_error_is_hidden_fails_the_start() -> None:
     def main() -> None:
         with contextlib.suppress(OSError):
@@ -204,8 +181,7 @@ def test_an_early_accept_whose_error_is_hidden_fails_the_start() -> None:
     in_virtual_time(check)
 
 
-@pytest.mark.filterwarnings("ignore:Exception in pod default/late")
-def test_an_early_accept_after_the_start_warns(run: Callable[[Check], None]) -> None:
+def test_an_early_accept_after_the_start_fails_the_block(run: Callable[[Check], None]) -> None:
     async def check(cluster: Cluster) -> None:
         has_started, has_failed = asyncio.Event(), asyncio.Event()
 
@@ -221,7 +197,7 @@ def test_an_early_accept_after_the_start_warns(run: Callable[[Check], None]) -> 
                 has_started.set()
                 await has_failed.wait()
 
-        with pytest.warns(ServedCodeWarning, match=r"socket\.accept.* run\(\)"):
+        with pytest.raises(UsageError, match=r"socket\.accept.* run\(\)"):
             await block()
 
     run(check)
@@ -235,7 +211,7 @@ def test_a_program_that_handles_a_rejected_lookup_continues() -> None:
         return "done"
 
     async def check(cluster: Cluster) -> None:
-        assert await cluster.call(main) == "done"
+        assert await cluster.call(main, may_fail=UsageError) == "done"
 
     in_virtual_time(check)
 
@@ -320,15 +296,16 @@ def test_a_thread_that_ignores_its_end_is_killed_without_affecting_others(
     assert (len(caught), cleaned) == (MAX_SAME_KILLS, ["done"])
 
 
-def test_a_native_server_on_another_port_only_draws_a_warning() -> None:
+def test_a_native_server_on_another_port_is_rejected() -> None:
     async def main() -> None:
         with zmq.Context() as context, context.socket(zmq.PUB) as sock:
-            sock.bind(f"tcp://{ON_HOST}:{PORT + 1}")
+            with contextlib.suppress(zmq.ZMQError):
+                sock.bind(f"tcp://{ON_HOST}:{PORT + 1}")
             await bound("with_asyncio", "serve", "0.0.0.0")()
 
     async def check(cluster: Cluster) -> None:
         async with cluster.serve(main, name="server", port=PORT):
             assert await cluster.call(bound("with_asyncio", "request", "server")) == GREETING
 
-    with pytest.warns(ServedCodeWarning, match="on the host's network"):
+    with pytest.raises(UsageError, match=f"to bind {ON_HOST}:{PORT + 1} on the host's network"):
         in_virtual_time(check)

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import dns.asyncresolver
+import dns.exception
 import dns.resolver
 import pytest
 
-from podwire.testing.instances.errors import ServedCodeWarning
+from podwire import UsageError
 from tests.support.builders import pod
 
 if TYPE_CHECKING:
@@ -66,10 +68,16 @@ async def test_the_files_are_those_of_the_pod(
 
 
 async def first_search_domain() -> str:
-    return str(dns.resolver.get_default_resolver().search[0])
+    return str(dns.asyncresolver.get_default_resolver().search[0])
 
 
-async def test_a_default_resolver_of_another_pod_causes_a_warning(podwire_cluster: Cluster) -> None:
+async def query() -> None:
+    """Send a query with the default resolver; the cluster has no DNS server that could respond."""
+    with contextlib.suppress(dns.exception.DNSException):
+        await dns.asyncresolver.resolve("kubernetes", lifetime=1)
+
+
+async def test_a_default_resolver_of_another_pod_is_rejected(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     created = asyncio.Event()
 
@@ -80,22 +88,19 @@ async def test_a_default_resolver_of_another_pod_causes_a_warning(podwire_cluste
 
     async with cluster.serve(main, name="first", port=None):
         await created.wait()
-        assert await cluster.call(first_search_domain) == "default.svc.cluster.local."
-        with pytest.warns(
-            ServedCodeWarning, match="default resolver, which pod/first has configured"
-        ):
-            await cluster.call(first_search_domain, namespace="kube-public")
+        await cluster.call(query)
+        await cluster.call(asyncio.sleep, 0, namespace="kube-public")
+        with pytest.raises(UsageError, match="default resolver, which pod/first has configured"):
+            await cluster.call(query, namespace="kube-public")
     domain = await cluster.call(first_search_domain, namespace="kube-public")
     assert domain == "kube-public.svc.cluster.local."
 
 
 async def test_a_default_resolver_of_the_test_is_kept(podwire_cluster: Cluster) -> None:
-    own = dns.resolver.default_resolver = dns.resolver.Resolver(configure=False)
+    own = dns.asyncresolver.default_resolver = dns.asyncresolver.Resolver(configure=False)
     own.nameservers = ["10.3.0.10"]
-    await podwire_cluster.call(asyncio.sleep, 0)
+    await podwire_cluster.call(query)
     own.nameservers = ["10.3.0.53"]
-    with pytest.warns(
-        ServedCodeWarning, match=r"the test's process has.*dns\.resolver\.Resolver\(\)"
-    ):
-        await podwire_cluster.call(asyncio.sleep, 0)
-    assert dns.resolver.default_resolver is own
+    with pytest.raises(UsageError, match=r"the test's process has.*asyncresolver\.Resolver\(\)"):
+        await podwire_cluster.call(query)
+    assert dns.asyncresolver.default_resolver is own

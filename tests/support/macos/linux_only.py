@@ -20,8 +20,6 @@ FACILITIES: Final = {
     "test_options_and_addresses_of_sockets": "Linux's socket options",
     "test_native_code_is_rejected_only_in_pods": "Linux's dynamic linker",
     "test_a_native_tcp_server_on_the_awaited_port_fails_at_bind": "Linux's dynamic linker",
-    "test_a_native_client_reaches_the_tests_server": "Linux's dynamic linker",
-    "test_a_background_thread_reaches_the_host": "Linux's dynamic linker",
     "test_a_background_thread_belongs_to_the_last_user": "Linux's dynamic linker",
     "test_other_event_loops_run_in_the_pod": "epoll",
     "test_commands_behave_as_in_the_transcript[[]listings]": "/proc/self/statm, for free",
