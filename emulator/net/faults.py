@@ -9,6 +9,7 @@ is pure.
 
 from __future__ import annotations
 
+import math
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -82,6 +83,14 @@ class Impairment(NamedTuple):
     port: int = 0
     mtu: int = 0
     origin: DropOrigin | None = None
+
+    @property
+    def chance(self) -> float:
+        """The probability that a packet which fits the MTU is dropped, changed or delayed."""
+        is_late = self.delay_s or self.jitter_s
+        delayed = 100 if self.rate else 100 - self.reorder if is_late else 0
+        percentages = (self.loss, self.duplicate, self.corrupt, delayed)
+        return 1 - math.prod(1 - each / 100 for each in percentages)
 
     def describe(self) -> str:
         """Return the effect as a predicate, such as "is cut"."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 import os
@@ -11,11 +10,10 @@ from typing import TYPE_CHECKING
 from podwire import features
 from podwire.cluster.faults import disruptions
 from podwire.cluster.faults.checks import check_impairment, ineffective_setting
-from podwire.cluster.faults.misses import Period
+from podwire.cluster.faults.misses import Effects, is_users
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of, key_of
 from podwire.emulator.kube.client.pod_references import locate_pod
@@ -30,6 +28,7 @@ from podwire.testing.blocks import (
     python_remedies,
 )
 from podwire.testing.cluster_objects import ClusterObjects
+from podwire.testing.fault_effects import EffectCheck
 from podwire.testing.journal import cluster_time
 from podwire.testing.observed import Trace
 
@@ -129,6 +128,8 @@ class ClusterFaults(ClusterObjects):
         findings, _ = await lasting_findings.settled_findings(
             self._api.client, machines.status, machines.transport, strict_probes=strict_probes
         )
+        for effects in machines.counted_faults.records:
+            effects.was_diagnosed = True
         return [each for each in findings if notes or not each.is_note]
 
     async def changes(self) -> list[Change]:
@@ -190,8 +191,8 @@ class ClusterFaults(ClusterObjects):
         ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
 
         The block receives an ``InjectedFault``, which counts the packets that the fault matches.
-        If your programs send packets and the fault matches none, a ``RuntimeWarning`` names their
-        path, unless you pass ``may_miss=True``.
+        If the fault has no effect, the block raises ``AssertionError`` with the paths of the
+        test's traffic, unless you pass ``may_miss=True``.  This applies to every kind of fault.
 
         Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
@@ -229,16 +230,15 @@ class ClusterFaults(ClusterObjects):
         for ``cut``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
-        set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and with other
-        settings it causes a ``RuntimeWarning``.
+        set.  ``reorder`` needs ``delay`` or ``jitter``.
         """
         percentages = {"loss": loss, "duplicate": duplicate, "reorder": reorder, "corrupt": corrupt}
         others = {"delay": delay, "jitter": jitter, "rate": rate, "port": port, "mtu": mtu}
         settings = percentages | others
         impairment = impairment_of(settings)
         check_impairment(impairment)
-        if warning := ineffective_setting(impairment):
-            issue_warning(warning, stacklevel=3)
+        if not may_miss and (problem := ineffective_setting(impairment)):
+            raise UsageError(problem)
         return self._inject_link(
             "impair", near, far, may_miss, one_way=one_way, namespace=namespace, **settings
         )
@@ -255,11 +255,11 @@ class ClusterFaults(ClusterObjects):
 
         ``near``, ``far`` and ``namespace`` name the two ends as for ``cut``; a node includes its
         pods.  Without ``far``, all connections of ``near`` are reset.  Both ends see ECONNRESET,
-        and new connections work.
+        and new connections work.  If there are none, the test fails unless ``may_miss`` is true.
 
         Raises ``UsageError`` for an unknown name.
         """
-        return await self._act("reset", near, far, namespace)
+        return await self._act("reset", near, far, namespace, may_miss)
 
     async def _injector(self) -> Injector:
         injector = await self._machines.injector(self._api.client)
@@ -267,24 +267,41 @@ class ClusterFaults(ClusterObjects):
         injector.number_replicas_in(self._machines.replicas)
         return injector
 
-    async def _act(self, name: str, near: str, far: str | None, namespace: str) -> int:
+    async def _act(
+        self, name: str, near: str, far: str | None, namespace: str, may_miss: bool
+    ) -> int:
         """Inject a kind of fault that happens once, and return its count."""
         kind = KINDS[name]
         _check_targets(kind, near, far)
         with python_remedies():
             injector = await self._injector()
             link = await injector.plan_action(kind, near, far, namespace)
-            count = await injector.act(kind, link)
-        self._journal.add(f"{kind}: {counted(count, kind.unit)} of {link.link}")
+            async with self._effect_check(
+                Effects(name, f"{kind} of {link.link}"), may_miss
+            ) as check:
+                count = check.effects.count = await injector.act(kind, link)
+                self._journal.add(f"{kind}: {counted(count, kind.unit)} of {link.link}")
         return count
+
+    def _effect_check(self, effects: Effects, may_miss: bool) -> EffectCheck:
+        check_switches(may_miss=may_miss)
+        return EffectCheck(self, effects, may_miss=may_miss)
 
     @contextlib.asynccontextmanager
     async def _inject(
-        self, name: str, near: str, far: str | None = None, /, **options: object
+        self, name: str, target: str, may_miss: bool, /, **options: object
     ) -> AsyncGenerator[None]:
-        """Keep a kind of fault active during the block."""
-        async with self._active(*await self._plan(name, near, far, options)):
+        """Keep a fault of a process, or an incident, active during the block."""
+        injector, faults = await self._plan(name, target, None, options)
+        effects = Effects(name, f"{name} {target}", faults)
+        if name == CRASH and effects.process is not None and effects.process.pods is not None:
+            pods = await injector.pods_of([effects.process.pods])
+            effects.count = sum(not disruptions.has_ended(pod) for pod in pods)
+        async with self._effect_check(effects, may_miss) as check, self._active(injector, faults):
             yield
+            check.note_held_work()
+            if not effects.machines:  # those report only after their fault
+                await check.conclude()
 
     @contextlib.asynccontextmanager
     async def _inject_link(
@@ -293,22 +310,19 @@ class ClusterFaults(ClusterObjects):
         """Keep a link fault active during the block, and count its packets."""
         injector, faults = await self._plan(name, near, far, options)
         counted_faults = self._machines.counted_faults
-        links = [each for each in injector.as_stored(faults) if isinstance(each, LinkFault)]
-        injected = await counted_faults.prepare(links)
-        async with self._active(injector, faults, injected._final_count):
+        (link,) = (each for each in injector.as_stored(faults) if isinstance(each, LinkFault))
+        injected = await counted_faults.prepare([link])
+        effects = Effects(name, str(link), faults, scope=link, ledger=injected._ledger)
+        async with (
+            self._effect_check(effects, may_miss) as check,
+            self._active(injector, faults, injected._final_count),
+        ):
             counted_faults.begin(injected)
-            began_at = cluster_time()
             try:
                 yield injected
-            except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
-                may_miss = True  # the block has not sent all that it was meant to
-                raise
             finally:
                 await counted_faults.end(injected)
-                if not may_miss:
-                    has_others = self._journal.count_faults_since(began_at) > 1
-                    period = Period(cluster_time() - began_at, has_others)
-                    counted_faults.warn_if_missed(injected, period)
+            await check.conclude()
 
     async def _plan(
         self, name: str, near: str, far: str | None, options: dict[str, object]
@@ -316,10 +330,7 @@ class ClusterFaults(ClusterObjects):
         kind = KINDS[name]
         _check_targets(kind, near, options.get("nodes", far))
         injector = await self._injector()
-        faults = await injector.plan(kind, near, far, **options)
-        for warning in await injector.incident_warnings(faults):
-            issue_warning(warning, stacklevel=4)
-        return injector, faults
+        return injector, await injector.plan(kind, near, far, **options)
 
     @contextlib.asynccontextmanager
     async def _active(
@@ -381,12 +392,12 @@ class ClusterFaults(ClusterObjects):
 
         Pods are named as for ``cut``, in ``namespace``.  Their containers exit with code 137.  A
         workload, Service or selector means all its pods, including later ones; with ``one=True``
-        it means the one that ``exec`` would choose.
+        it means the one that ``exec`` would choose.  ``may_miss`` applies as for ``cut``.
 
         Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
         not ready within 60 seconds.
         """
-        return self._inject("crash", machine, namespace=namespace, one=one)
+        return self._inject("crash", machine, may_miss, namespace=namespace, one=one)
 
     @fault
     def poweroff(
@@ -395,12 +406,12 @@ class ClusterFaults(ClusterObjects):
         """Power off a node or server, and restart it when the ``async with`` block exits.
 
         It stops responding without resetting its connections.  ``machine`` is a node, a client, a
-        router, a rack, a zone, ``controlplane`` or ``etcd``.
+        router, a rack, a zone, ``controlplane`` or ``etcd``.  ``may_miss`` applies as for ``cut``.
 
         Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
         not ready within 60 seconds.
         """
-        return self._inject("poweroff", machine)
+        return self._inject("poweroff", machine, may_miss)
 
     @fault
     def hang(
@@ -408,12 +419,12 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Freeze a node, server, program or pod until the ``async with`` block exits.
 
-        It stops responding but keeps its state.  ``machine``, ``namespace`` and ``one`` are the
-        same as for ``crash``.
+        It stops responding but keeps its state.  ``machine``, ``namespace``, ``one`` and
+        ``may_miss`` are the same as for ``crash``.
 
         Raises ``UsageError`` for an unknown name.
         """
-        return self._inject("hang", machine, namespace=namespace, one=one)
+        return self._inject("hang", machine, may_miss, namespace=namespace, one=one)
 
     @fault
     def slow(
@@ -427,14 +438,14 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Delay the responses of a node, server, program or pod during an ``async with`` block.
 
-        ``machine``, ``namespace`` and ``one`` are the same as for ``crash``.  ``delay`` is the
-        maximum added latency in seconds, or a string such as ``"2s"``: more than 0
+        ``machine``, ``namespace``, ``one`` and ``may_miss`` are the same as for ``crash``.
+        ``delay`` is the maximum added latency in seconds, or a string such as ``"2s"``: more than 0
         and at most 60.
 
         Raises ``UsageError`` for an unknown name or a delay out of range.
         """
         delay_s = parse_setting("delay", delay)
-        return self._inject("slow", machine, delay=delay_s, namespace=namespace, one=one)
+        return self._inject("slow", machine, may_miss, delay=delay_s, namespace=namespace, one=one)
 
     @fault
     def incident(
@@ -450,12 +461,12 @@ class ClusterFaults(ClusterObjects):
         ``name`` is ``dns-race``, ``snat-race``, ``vxlan-checksum`` or ``invalid-reset``.
         ``nodes`` is a comma-separated list; the default is all nodes, including those added later.
         ``probability`` is the percentage of the susceptible packets that trigger the bug.  In
-        nested blocks, the innermost one applies.
+        nested blocks, the innermost one applies.  A test of a fix, in which no packet triggers the
+        bug, needs ``may_miss=True``.
 
-        Raises ``UsageError`` for an unknown name or node, or a probability out of range.  An
-        incident that a node's configuration rules out causes a ``RuntimeWarning``.
+        Raises ``UsageError`` for an unknown name or node, or a probability out of range.
         """
-        return self._inject("incident", name, nodes=nodes, probability=probability)
+        return self._inject("incident", name, may_miss, nodes=nodes, probability=probability)
 
     async def delete_pod(
         self, name: str, *, namespace: str = "default", may_miss: bool = False
@@ -463,13 +474,18 @@ class ClusterFaults(ClusterObjects):
         """Delete one pod gracefully, like ``kubectl delete pod --wait=false``; return its name.
 
         ``name`` and ``namespace`` name pods as for ``cut``.  Of several, the oldest is deleted.
-        The result is None if all are already terminating or gone.  Only a controller recreates it.
+        Only a controller recreates it.  If all are already terminating or gone, the test fails, or
+        the result is None with ``may_miss=True``.
 
         Raises ``UsageError`` for an unknown name.
         """
         injector, target = await self._plan_disruption("delete_pod", name, namespace)
         pods = await injector._resolver.pods_of(target)
-        if (pod := await disruptions.delete_oldest(self._api.client, pods)) is None:
+        effects = Effects("delete_pod", f"delete_pod {name}")
+        async with self._effect_check(effects, may_miss):
+            pod = await disruptions.delete_oldest(self._api.client, pods)
+            effects.count = int(pod is not None)
+        if pod is None:
             return None
         self._note_disrupted("delete_pod: deleted", pod)
         return name_of(pod)
@@ -480,15 +496,19 @@ class ClusterFaults(ClusterObjects):
         """Start to replace the pods of a workload, like ``kubectl rollout restart``.
 
         ``name`` is a Deployment, StatefulSet or DaemonSet in ``namespace``, such as
-        ``deployment/web``.  ``wait`` returns when the rollout is complete.
+        ``deployment/web``.  ``wait`` returns when the rollout is complete.  If the workload has no
+        pods, the test fails unless ``may_miss`` is true.
 
         Raises ``UsageError`` for any other name, and for a workload that is paused, or whose
         update strategy is ``OnDelete`` or has a partition.
         """
-        _, workload = await self._plan_disruption("rollout_restart", name, namespace)
-        await disruptions.restart(self._api.client, workload, cluster_time())
-        self._disrupted.add(workload)
-        self._journal.add(f"rollout_restart: {workload.argument}")
+        injector, workload = await self._plan_disruption("rollout_restart", name, namespace)
+        effects = Effects("rollout_restart", f"rollout_restart {name}")
+        async with self._effect_check(effects, may_miss):
+            effects.count = 0 if may_miss else len(await injector.pods_of([workload]))
+            await disruptions.restart(self._api.client, workload, cluster_time())
+            self._disrupted.add(workload)
+            self._journal.add(f"rollout_restart: {workload.argument}")
 
     @fault
     @contextlib.asynccontextmanager
@@ -499,6 +519,7 @@ class ClusterFaults(ClusterObjects):
         a PodDisruptionBudget rejects are retried every 5 seconds during the block.  Pods without a
         controller, those of DaemonSets, and those of the test's sessions stay.  A node that was
         already cordoned stays cordoned.  In an attached cluster, other users' finished pods stay.
+        If none of the test's pods is evicted, the block fails unless ``may_miss`` is true.
 
         Raises ``UsageError`` for an unknown node.
         """
@@ -510,10 +531,16 @@ class ClusterFaults(ClusterObjects):
             return await self._machines.may_delete(self._api.client, dict(pod))
 
         _, target = await self._plan_disruption("drain", node, "default")
-        on_evict = functools.partial(self._note_disrupted, "drain: evicted")
-        with self._journal.fault(f"{node} is drained", cluster_time()):
-            async with disruptions.draining(self._api.client, target.name, is_chosen, on_evict):
-                yield
+        effects, api = Effects("drain", f"drain {node}"), self._api.client
+
+        def on_evict(pod: disruptions.Pod) -> None:
+            self._note_disrupted("drain: evicted", pod)
+            effects.count += is_users(key_of(pod)) or not effects.has_programs
+
+        async with self._effect_check(effects, may_miss):
+            with self._journal.fault(f"{node} is drained", cluster_time()):
+                async with disruptions.draining(api, target.name, is_chosen, on_evict):
+                    yield
 
     async def _plan_disruption(
         self, kind: str, name: str, namespace: str
@@ -546,8 +573,8 @@ class ClusterFaults(ClusterObjects):
         arguments, in the command line's units.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
-        that one has been healed, which can be later than ``at``.  ``may_miss`` applies to
-        each ``cut`` and ``impair``, except those of a replay file, which never warn.
+        that one has been healed, which can be later than ``at``.  The block fails at its end if a
+        fault had no effect or never began, unless ``may_miss`` is true or it is a replay file.
 
         If the file is a replay file of the fault search, a pytest test in virtual time that passes
         is repeated with the file's seed and with nearby faults.
@@ -575,13 +602,15 @@ class ClusterFaults(ClusterObjects):
         """Set a kernel parameter of a node, and restore it when the ``async with`` block exits.
 
         ``name`` and ``value`` are passed to ``sysctl -w`` on ``node``.  For example, setting
-        ``net.netfilter.nf_conntrack_max`` to 1 emulates a full conntrack table.
+        ``net.netfilter.nf_conntrack_max`` to 1 emulates a full conntrack table.  If none of the
+        test's traffic passes the node, the block fails unless ``may_miss`` is true.
 
         Raises ``PodwireError`` if the node rejects the name or the value.
         """
-        async with node_settings.sysctl(self, node, name, value):
-            with self._journal.fault(f"{node} has {name}={value}", cluster_time()):
-                yield
+        effects = Effects("sysctl", f"{node} has {name}={value}")
+        setting = node_settings.sysctl(self, node, name, value)
+        async with self._changed(node, setting, effects, may_miss):
+            yield
 
     @fault
     @contextlib.asynccontextmanager
@@ -590,13 +619,33 @@ class ClusterFaults(ClusterObjects):
     ) -> AsyncGenerator[None]:
         """Set the MTU of a node's interface, and restore it when the ``async with`` block exits.
 
-        ``size`` is the new MTU of ``interface`` on ``node``, in bytes.
+        ``size`` is the new MTU of ``interface`` on ``node``, in bytes.  If none of the test's
+        packets there comes close to it, the block fails unless ``may_miss`` is true.
 
         Raises ``PodwireError`` if the interface does not exist or rejects the size.
         """
-        async with node_settings.mtu(self, node, interface, size):
-            with self._journal.fault(f"{interface} of {node} has the MTU {size}", cluster_time()):
-                yield
+        effects = Effects("mtu", f"{interface} of {node} has the MTU {size}")
+        setting = node_settings.mtu(self, node, interface, size)
+        async with self._changed(node, setting, effects, may_miss):
+            effects.mtu = int(size)
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _changed(
+        self,
+        node: str,
+        setting: AbstractAsyncContextManager[None],
+        effects: Effects,
+        may_miss: bool,
+    ) -> AsyncGenerator[None]:
+        """Keep a setting of a machine or pod changed during the block."""
+        async with setting:
+            # The traffic of a pod is not watched.
+            machine = self._machines.find(node)
+            effects.node = "" if machine is None else machine["name"]
+            async with self._effect_check(effects, may_miss or machine is None):
+                with self._journal.fault(effects.text, cluster_time()):
+                    yield
 
 
 def _check_targets(kind: FaultKind, first: str, second: object) -> None:

@@ -210,7 +210,8 @@ class ClusterObjects(ClusterLifecycle):
         check_switches(check=check)
         for word in (where, *argv):
             check_text("exec", word, "pass each word as a separate argument")
-        if self._machines.find(where) is not None:
+        if (machine := self._machines.find(where)) is not None:
+            self._machines.counted_faults.note_command(machine["name"])
             command, began_at = " ".join((*argv, stdin)), running_loop().time()
             done = await self._machines.run_on_node(where, argv, stdin)
             await self._shortcut.check_command(self._machines, where, command, began_at)
@@ -218,6 +219,7 @@ class ClusterObjects(ClusterLifecycle):
             api = self._api.client
             async with advised(self._api, namespace):
                 namespace, pod = await locate_pod(api, where, namespace)
+                self._machines.counted_faults.note_command(f"{namespace}/{pod}")
                 done = await self._machines.run_in_pod(api, namespace, pod, argv, container, stdin)
         if check:
             check_exit_code(where, argv, done)

@@ -4,30 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, Protocol
 
-from podwire.cluster.faults.counts import FaultCount, Ledger, read_in_process, read_tallies
-from podwire.cluster.faults.misses import describe_miss, met_no_traffic
-from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.user_warnings import issue_warning
+from podwire.cluster.faults.counts import FaultCount, Ledger, Reading, read_in_process, read_tallies
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.net.faults import to_json
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
-    from podwire.cluster.faults.counts import Reading
-    from podwire.cluster.faults.misses import Period
+    from podwire.cluster.faults.misses import Effects
+    from podwire.emulator.host.control.fault_tallies import Watches
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import LinkFault
 
 # Assertions depend on the counts, so a node on a busy host gets more time than for a display.
 READ_TIMEOUT_S: Final = 3.0
-# The modules between a test's ``async with`` and the end of its block.
-_CALLERS: Final = ("podwire.", "contextlib")
-_AWAITING: Final = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 class Machines(Protocol):
@@ -58,10 +53,6 @@ class InjectedFault:
         self._faults = tuple(faults)
         self._ledger = Ledger()
         self._is_active = True
-        # Whether an enclosing block has an equal fault, with which this one shares its tallies.
-        self._is_repeated = False
-        # Whether the block has ended without any traffic of the user's; a schedule reports that.
-        self._met_no_traffic = False
         # The user's packets and the cluster's: before the block, and the highest sums so far.
         self._before = self._highest = (0, 0)
 
@@ -95,9 +86,7 @@ class InjectedFault:
         is_complete = isinstance(self._machines.transport, InProcess)
         return FaultCount(*self._counts(), () if is_complete else latest.silent)
 
-    def _add(self, reading: Reading | None) -> None:
-        if reading is None:
-            return
+    def _add(self, reading: Reading) -> None:
         self._ledger.add(reading)
         counts = [self._ledger.count(each) for each in self._faults]
         # A packet that waits for ARP is missing for a moment if it gets its response after all.
@@ -108,11 +97,13 @@ class InjectedFault:
 
 
 class CountedFaults:
-    """The active blocks of one cluster that count packets."""
+    """The active faults of one cluster, and the tallies of those that count packets."""
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
         self._active: list[InjectedFault] = []
+        # The records of the active faults of all kinds.
+        self.records: list[Effects] = []
 
     async def prepare(self, faults: Sequence[LinkFault]) -> InjectedFault:
         """Return the object for a block whose faults are about to be injected."""
@@ -120,86 +111,52 @@ class CountedFaults:
         # Nodes keep one tally for equal faults.
         if any(fault in each._faults for each in self._active for fault in faults):
             injected._add(await _read(self._machines))
-            injected._before, injected._is_repeated = injected._highest, True
+            injected._before = injected._highest
         return injected
 
     def begin(self, injected: InjectedFault) -> None:
         """Note that a block's faults are active."""
         self._active.append(injected)
 
-    async def save(self) -> None:
+    async def save(self, unwatch: Watches = ()) -> None:
         """Read the tallies of all blocks, before a machine stops or a fault ends."""
         if self._active:
-            reading = await _read(self._machines)
+            reading = await _read(self._machines, unwatch=unwatch)
             for each in self._active:
                 each._add(reading)
 
     async def end(self, injected: InjectedFault) -> None:
         """Make a block's counts final; its faults must still be active."""
         try:
-            await self.save()
+            await self.save([*map(to_json, injected._faults)])
         finally:
             injected._is_active = False
             self._active.remove(injected)
 
-    def warn_if_missed(self, injected: InjectedFault, period: Period) -> None:
-        """Warn if the user's traffic went past the fault of a block that has ended."""
-        if injected._is_repeated or injected._highest[0]:
-            return
-        try:
-            status = self._machines.initial_status
-        except UsageError:
-            return  # the cluster has stopped during the block
-        injected._met_no_traffic = all(
-            met_no_traffic(each, injected._ledger, status, period) for each in injected._faults
-        )
-        misses = [
-            describe_miss(each, injected._ledger, status, period) for each in injected._faults
-        ]
-        if misses and all(misses):
-            warn_of_miss(
-                f"the fault '{injected}' matched none of the test's packets, whose path was:\n"
-                f"{misses[0]}"
-            )
+    async def watch(self, scope: LinkFault) -> InjectedFault:
+        """Make the nodes record the traffic during a fault of another kind, until ``end``."""
+        injected = InjectedFault(self._machines, [scope])
+        injected._add(await _read(self._machines, watch=[to_json(scope)]))
+        self.begin(injected)
+        return injected
 
-    async def watch_requests(self) -> dict[str, float]:
-        """Make the nodes notice the user's next request; return the argument of ``has_sent``."""
-        return _noticed(await _read(self._machines, watch=True))
-
-    async def has_sent(self, before: Mapping[str, float]) -> bool:
-        """Return whether the user's programs have sent a request since ``watch_requests``."""
-        now = _noticed(await _read(self._machines))
-        return any(at and at != before.get(name, at) for name, at in now.items())
+    def note_command(self, place: str) -> None:
+        """Note that the test starts a command on a machine, or in the pod with this key."""
+        for each in self.records:
+            each.commands.add(place)
 
 
-def _noticed(reading: Reading | None) -> dict[str, float]:
-    reports = {} if reading is None else reading.reports
-    return {name: report["noticed_at"] for name, report in reports.items()}
-
-
-def warn_of_miss(text: str) -> None:
-    """Show the warning about a miss, at the test's ``async with`` if the test is the caller."""
-    level, frame = 1, inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__name__", "").startswith(_CALLERS):
-        is_awaited = frame.f_code.co_flags & inspect.CO_COROUTINE
-        level, frame = level + 1, frame.f_back
-        if is_awaited and frame is not None and not frame.f_code.co_flags & _AWAITING:
-            frame = None  # the event loop has called a task of Podwire's
-    text += ".\nIf that is intended, pass may_miss=True."
-    issue_warning(text, stacklevel=0 if frame is None else level)
-
-
-async def _read(machines: Machines, *, watch: bool = False) -> Reading | None:
-    """Return the tallies, or None if the cluster has stopped."""
+async def _read(machines: Machines, watch: Watches = (), unwatch: Watches = ()) -> Reading:
+    """Return the tallies; the reading is incomplete if the cluster has stopped."""
     with contextlib.suppress(PodwireError, OSError):
         if isinstance(machines.transport, InProcess):
-            return read_in_process(machines.initial_status, machines.transport, watch=watch)
+            return read_in_process(machines.initial_status, machines.transport, watch, unwatch)
         status = await machines.status()
-        return await read_tallies(status, machines.transport, READ_TIMEOUT_S, watch=watch)
-    return None
+        return await read_tallies(status, machines.transport, READ_TIMEOUT_S, watch, unwatch)
+    return Reading({}, is_complete=False)
 
 
-def _read_blocking(machines: Machines) -> Reading | None:
+def _read_blocking(machines: Machines) -> Reading:
     if isinstance(machines.transport, InProcess):
         return read_in_process(machines.initial_status, machines.transport)
     # The caller's thread may be running an event loop, which the nodes do not need to respond.

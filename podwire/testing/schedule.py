@@ -29,6 +29,7 @@ from podwire.cluster.faults.checks import (
     check_process_fault,
     is_program,
 )
+from podwire.cluster.faults.misses import OPT_OUT
 from podwire.cluster.faults.targets import UnknownTargetError, readings, split_names
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
@@ -40,7 +41,7 @@ from podwire.emulator.net.fault_settings import TIMES, impairment_of, parse_sett
 from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.testing.blocks import check_text
-from podwire.testing.injected_fault import warn_of_miss
+from podwire.testing.fault_effects import MissedFaultError, follows_drawn_faults
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -66,11 +67,6 @@ class Entry(NamedTuple):
     kind: FaultKind
     places: tuple[str, ...]
     options: dict[str, Any]
-
-    @property
-    def counts_packets(self) -> bool:
-        """Whether it is a link fault, which can miss the test's traffic."""
-        return self.kind.name in ("cut", "impair")
 
     @property
     def ends_s(self) -> float:
@@ -358,40 +354,6 @@ async def inject(
 
 
 @contextlib.asynccontextmanager
-async def _warning_if_mistimed(
-    cluster: ClusterFaults, entries: list[Entry], begun: Mapping[int, InjectedFault | None]
-) -> AsyncGenerator[None]:
-    """Warn of the link faults that were not active when the block's programs sent their packets.
-
-    ``begun`` receives the indexes of the entries that begin, and their counts when they end.
-    """
-    links = {index: entry for index, entry in enumerate(entries) if entry.counts_packets}
-    if not links:
-        yield
-        return
-    counted_faults = cluster._machines.counted_faults
-    before = await counted_faults.watch_requests()
-    try:
-        yield
-    except (asyncio.CancelledError, KeyboardInterrupt, GeneratorExit):
-        links = {}  # the block has not sent all that it was meant to
-        raise
-    finally:
-        lines = []
-        for index, entry in links.items():
-            name = f"{entry.kind} of {' and '.join(entry.places)} at {entry.at_s:g} s"
-            if index not in begun:
-                lines.append(f"  the {name} never began, because the block ended first\n")
-            elif (injected := begun[index]) is not None and injected._met_no_traffic:
-                lines.append(f"  the {name} met no traffic: all of it was outside that time\n")
-        if lines and await counted_faults.has_sent(before):
-            warn_of_miss(
-                "a scheduled fault matched none of the test's packets:\n"
-                f"{''.join(lines)}Change 'at' or 'for', or send requests until the fault has ended"
-            )
-
-
-@contextlib.asynccontextmanager
 async def keep_schedule(
     cluster: ClusterFaults,
     entries: list[Entry],
@@ -406,31 +368,40 @@ async def keep_schedule(
     entries = _sorted(entries)
     predecessors = _predecessors(entries, canonical, first.is_machine, first.members)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
-    begun: dict[int, InjectedFault | None] = {}
+    misses: dict[int, str] = {}
 
     async def run_entry(index: int, entry: Entry) -> None:
         await wait_for(over, entry.at_s)
         for earlier in predecessors[index]:
             await healed[earlier].wait()
-        if not over.is_set():
+        if over.is_set():
+            misses[index] = (
+                f"the fault '{entry.kind} {' '.join(entry.places)}' never began, because the block "
+                f"ended first.\nLower 'at', or keep the block running for longer.\n{OPT_OUT}"
+            )
+        else:
             if entry in unresolved:
                 unresolved.remove(entry)
-            begun[index] = None  # an error in the block cancels this task
-            begun[index] = await inject(
-                cluster, entry, lambda: wait_for(over, entry.lasts_s), may_miss=may_miss
-            )
+            try:
+                await inject(
+                    cluster, entry, lambda: wait_for(over, entry.lasts_s), may_miss=may_miss
+                )
+            except MissedFaultError as error:
+                misses[index] = str(error)  # the block continues, and may have its own error
         healed[index].set()
 
-    async with _warning_if_mistimed(cluster, [] if may_miss else entries, begun):
-        with single_error(), cluster._journal.block("schedule"):
-            async with asyncio.TaskGroup() as group:
-                for index, entry in enumerate(entries):
-                    group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
-                try:
-                    await asyncio.sleep(0)  # the tasks set their timers before the block begins
-                    yield
-                finally:
-                    over.set()
+    with single_error(), cluster._journal.block("schedule"):
+        async with asyncio.TaskGroup() as group:
+            for index, entry in enumerate(entries):
+                group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
+            try:
+                await asyncio.sleep(0)  # the tasks set their timers before the block begins
+                yield
+            finally:
+                over.set()
     # A block that ends early must not hide a misspelled pod.
     for entry in unresolved:
         await (await injector()).plan(entry.kind, *entry.places, **entry.options)
+    if misses and not (may_miss or follows_drawn_faults(cluster)):
+        texts = (f"at {entries[index].at_s:g} s, {misses[index]}" for index in sorted(misses))
+        raise MissedFaultError("schedule: " + "\n\n".join(texts))

@@ -3,6 +3,8 @@
 ``meter.py`` keeps a tally for each fault.  ``tunnels.py`` finds the packets inside what a NIC
 sends, and ``ownership.py`` decides whether they are the user's or the cluster's own, for
 which ``exec_probes.py`` recognizes the connections of the kubelet's commands.
-``flows.py`` records the traffic that a fault misses.  Clients add up the reports of all nodes in
+``activity.py`` separates requests from the upkeep of idle connections.
+``flows.py`` records the traffic that a fault misses, and ``idle_pods.py`` finds the pods whose
+freeze holds nothing up.  Clients add up the reports of all nodes in
 ``podwire/cluster/faults/counts.py``.
 """

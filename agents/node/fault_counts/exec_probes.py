@@ -53,7 +53,7 @@ class ExecProbes:
         """Return whether a probe has opened a connection whose client is on this node."""
         proto, client, _, client_port, _ = key
         connection = proto, client, client_port
-        is_probe = self._namespace_of(client).sockets.is_of_probe(*key)
+        is_probe = self.namespace_of(client).sockets.is_of_probe(*key)
         if proto in (ICMP, ICMPV6) and (sender := CURRENT_OWNER.get()) is not None:
             is_probe = sender.is_probe  # ping's sockets have no owner
         if is_probe is None:
@@ -65,7 +65,8 @@ class ExecProbes:
             self._recent[connection] = None
         return is_probe
 
-    def _namespace_of(self, address: int) -> NetNs:
+    def namespace_of(self, address: int) -> NetNs:
+        """Return the network namespace that has an address, or else the node's."""
         if self._namespaces is None:
             self._namespaces = {
                 each.ip: ns

@@ -3,7 +3,8 @@
 A packet counts where the fault applies: at the NIC that sends it, or at a pod's veth.  A fault also
 stops packets that never get there, because it has made ARP fail or a route disappear.  These are
 *stranded*.  Only a client can tell which machine their destination is on, so a tally lists them by
-address.  The meter changes nothing, sets no timer and draws no random number.
+address.  A *watch* is a link fault without an impairment: its tally records the traffic during a
+fault of another kind.  The meter changes nothing, sets no timer and draws no random number.
 """
 
 from __future__ import annotations
@@ -12,12 +13,16 @@ import copy
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.fault_counts.activity import Activity
 from podwire.agents.node.fault_counts.exec_probes import MAX_CONNECTIONS
-from podwire.agents.node.fault_counts.flows import FlowLog, is_activity
+from podwire.agents.node.fault_counts.flows import FlowLog
+from podwire.agents.node.fault_counts.idle_pods import idle_pods
 from podwire.agents.node.fault_counts.ownership import Ownership
 from podwire.agents.node.fault_counts.tunnels import Tunnels, segments_of
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import machines, to_json
+from podwire.emulator.net.faults import Impairment, machines, to_json
+from podwire.emulator.net.stack import gso
+from podwire.emulator.net.stack.devices.link_impairments import overhead_of
 from podwire.emulator.net.stack.packet import TCP, UDP, DropReason, Packet
 from podwire.emulator.net.wire import ethernet, ip
 
@@ -28,7 +33,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
     from podwire.emulator.net.addr import Prefix
-    from podwire.emulator.net.faults import Impairment, LinkFault, Target
+    from podwire.emulator.net.faults import LinkFault, Target
     from podwire.emulator.net.stack.devices.underlay import Egress
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
@@ -48,7 +53,14 @@ _STRANDING: Final = frozenset(
 class Tally:
     """The counts of one fault since the time ``since``."""
 
-    def __init__(self, fault: LinkFault, since: float, ownership: Ownership) -> None:
+    def __init__(
+        self,
+        fault: LinkFault,
+        since: float,
+        ownership: Ownership,
+        flows: FlowLog,
+        activity: Activity,
+    ) -> None:
         self.fault = fault
         self.since = since
         self.packets = 0
@@ -57,26 +69,42 @@ class Tally:
         self.stranded: Counter[int] = Counter()
         # The part of ``packets`` that may be exec probes', which only their own node recognizes.
         self._remote: Counter[Connection] = Counter()
-        self._remote_packets = 0
+        self._active_remote: set[Connection] = set()
         self._ownership = ownership
-        self.has_probes = False
-        self.flows = FlowLog(fault, ownership)
+        self._chance = fault.impairment.chance
+        self._has_activity = False
+        self._largest = self._cluster_largest = 0
+        self.flows = flows
+        self.activity = activity
+        self.incidents: dict[str, float] = {}
+        self.idle_pods: dict[str, bool] = {}
 
     @property
     def may_have_missed(self) -> bool:
-        """Whether none of the matched packets is certainly the user's."""
-        return self.packets == self._remote_packets
+        """Whether this node alone cannot confirm an effect on the user's traffic."""
+        return not self._has_activity or self.packets * self._chance < 1
 
-    def add(self, count: int, users_packet: Packet | None) -> None:
+    def add(self, count: int, users_packet: Packet | None, size: int = 0) -> None:
         """Count packets that the fault has matched: one of the user's, or else the cluster's."""
         if users_packet is None:
             self.cluster_packets += count
+            self._cluster_largest = max(self._cluster_largest, size)
             return
         self.packets += count
+        self._largest = max(self._largest, size)
+        is_active = self._has_activity or self.activity.includes(users_packet)
         connection = self._ownership.remote_connection(users_packet)
         if connection and (connection in self._remote or len(self._remote) < MAX_CONNECTIONS):
             self._remote[connection] += count
-            self._remote_packets += count
+            if is_active:
+                self._active_remote.add(connection)
+        else:
+            self._has_activity = is_active
+
+    def add_stranded(self, count: int, users_packet: Packet) -> None:
+        """Count packets that never reach a fault on pods, because it has made ARP fail."""
+        self.packets += count
+        self._has_activity |= self.activity.includes(users_packet)
 
     def copy(self) -> Tally:
         """Return a tally with the same counts."""
@@ -93,14 +121,26 @@ class Tally:
             "cluster_packets": self.cluster_packets,
             "stranded": {format_ip(dst): count for dst, count in self.stranded.items()},
             "remote": {_name_of(each): count for each, count in self._remote.items()},
-            "has_probes": self.has_probes,
-            "flows": self.flows.to_json() if self.may_have_missed else [],
+            "has_activity": self._has_activity,
+            "active_remote": [*map(_name_of, self._active_remote)],
+            "largest": self._largest,
+            "cluster_largest": self._cluster_largest,
+            "flows": self.flows.to_json(),
             "has_all_flows": self.flows.is_complete,
+            "largest_sent": self.flows.largest,
+            "incidents": dict(self.incidents),
+            "idle_pods": self.idle_pods,
         }
 
 
 def _name_of(connection: Connection) -> str:
     return " ".join(map(str, connection))
+
+
+def _size_on_link(packet: Packet) -> int:
+    if packet.gso_size:
+        return gso.segment_length(packet.data, packet.gso_size)
+    return len(packet.data)
 
 
 class FaultMeter:
@@ -114,8 +154,6 @@ class FaultMeter:
         list_pods: Callable[[], Iterable[tuple[str, Sequence[str]]]],
         pod_ranges: Sequence[Prefix],
     ) -> None:
-        # If it is set, it is called for each packet that a client of the user's sends.
-        self.on_request: Callable[[], None] | None = None
         self._own_machine = machines(config.name)
         self._kernel = kernel
         self._kernels = (kernel, boundary)
@@ -137,14 +175,21 @@ class FaultMeter:
     def apply(self, faults: Iterable[LinkFault], now: float) -> None:
         """Replace the faults; those that remain keep their tallies."""
         self._tallies = {
-            each: self._tallies.get(each) or Tally(each, now, self.ownership) for each in faults
+            each: self._tallies.get(each) or self._new_tally(each, now) for each in faults
         }
         self._at_nics = {}
         for fault, tally in self._tallies.items():
             if not fault.involves_pods:
                 self._at_nics.setdefault(fault.explained_impairment, []).append(tally)
 
-    def report(self, noticed_at: float) -> NodeTallies:
+    def _new_tally(self, fault: LinkFault, now: float) -> Tally:
+        flows = FlowLog(fault, self.ownership, self._targets)
+        tally = Tally(fault, now, self.ownership, flows, Activity(self._kernel))
+        if fault.impairment == Impairment():  # a watch
+            tally.idle_pods = idle_pods(self._kernel.root, self.ownership)
+        return tally
+
+    def report(self) -> NodeTallies:
         """Return the tallies, in which the packets that still wait for ARP are stranded too."""
         tallies = [each.copy() for each in self._tallies.values()]
         kernel, root = self._kernel, self._kernel.root
@@ -160,7 +205,6 @@ class FaultMeter:
             "tallies": [each.to_json() for each in tallies],
             "addresses": addresses,
             "exec_probes": [*map(_name_of, self.ownership.probes.connections())],
-            "noticed_at": noticed_at,
         }
 
     def at_nic(self, impairments: Sequence[Impairment], item: Egress) -> None:
@@ -168,11 +212,12 @@ class FaultMeter:
         tallies = {tally for each in impairments for tally in self._at_nics.get(each, ())}
         if not tallies:
             return
+        size = (item.segment_size or len(item.payload)) + overhead_of(item)
         for packet, count in self._tunnels.in_batch(item):
             is_users = packet is not None and self.ownership.is_users(packet)
             for tally in tallies:
                 if packet is None or not self._was_counted_on_arrival(tally.fault, packet):
-                    tally.add(count, packet if is_users else None)
+                    tally.add(count, packet if is_users else None, size)
 
     def _was_counted_on_arrival(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether this node relays a packet between two links that both have the fault."""
@@ -195,12 +240,12 @@ class FaultMeter:
             if any(fault.explained_impairment is each for each in impairments)
         }
         contents = [(None, 1)] if packet is None else self._tunnels.in_packet(packet)
+        size = 0 if packet is None else _size_on_link(packet)
         for inner, count in contents:
             is_users = inner is not None and self.ownership.is_users(inner)
             for fault in faults & self._tallies.keys():
                 if not (is_arriving and inner and self._was_counted_at_sender(fault, inner)):
-                    self._tallies[fault].add(count, inner if is_users else None)
-                    self._tallies[fault].has_probes |= inner is not None and not is_users
+                    self._tallies[fault].add(count, inner if is_users else None, size)
 
     def _was_counted_at_sender(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether a fault with one side applies to both pods of a packet."""
@@ -214,10 +259,11 @@ class FaultMeter:
     def sent(self, ns: NetNs, data: bytes) -> None:
         """See ``FaultObserver``."""
         idle = [each for each in self._tallies.values() if each.may_have_missed]
-        if not ip.has_header(data) or ip.is_later_fragment(data):
+        if not idle or not ip.has_header(data) or ip.is_later_fragment(data):
             return
         packet, ownership = Packet(data), self.ownership
-        ends = ownership.ends_of(packet) if is_activity(packet) else None
+        idle = [each for each in idle if each.activity.includes(packet)]
+        ends = ownership.ends_of(packet) if idle else None
         if ends is None:
             return
         is_probe = ownership.is_exec_probe(ends)
@@ -228,13 +274,16 @@ class FaultMeter:
         for tally in idle:
             tally.flows.add(
                 ends,
+                len(data),
                 is_reply=is_reply,
                 is_from_host=is_from_host,
                 is_probe=is_probe,
-                targets=self._targets,
             )
-        if self.on_request is not None and not (is_reply or is_probe):
-            self.on_request()
+
+    def susceptible(self, incident: str, percent: float) -> None:
+        """See ``FaultObserver``."""
+        for tally in self._tallies.values():
+            tally.incidents[incident] = tally.incidents.get(incident, 0) + percent / 100
 
     def _is_for_host(self, ns: NetNs, packet: Packet) -> bool:
         """Return whether a user's packet comes from a socket that relays for the host."""
@@ -269,7 +318,7 @@ class FaultMeter:
             count = segments_of(packet)
             of_pods = [each for each in lossy if self._keeps_pods_from_arp(each.fault, inner)]
             for tally in of_pods:
-                tally.packets += count
+                tally.add_stranded(count, inner)
             for tally in () if of_pods else lossy:
                 has_room = packet.dst in tally.stranded or len(tally.stranded) < MAX_DESTINATIONS
                 if has_room and not tally.fault.involves_pods:

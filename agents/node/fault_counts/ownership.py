@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.node.fault_counts.exec_probes import ExecProbes
 from podwire.agents.node.fault_counts.tunnels import is_encrypted_traffic
+from podwire.emulator.host.control.fault_tallies import SYSTEM_NAMESPACES
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     is_icmp_error,
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.topology import Topology
 
-SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "metallb-system")
 # BGP, Weave and gossip.  Gossip probes tunnels from addresses in the pods' range, and a daemon's
 # socket inherits an owner if that program's packet has made the daemon reconnect.
 _PEER_PORTS: Final = (179, 6783, 7946)

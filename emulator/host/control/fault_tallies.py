@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, TypedDict
+
+# The traffic of their pods is the cluster's own.
+SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "metallb-system")
+# Link faults as ``faults.to_json`` returns them; see ``NodeClient.fault_tallies``.
+Watches = Sequence[Mapping[str, Any]]
 
 
 class SentFlow(TypedDict):
@@ -41,20 +47,30 @@ class FaultTally(TypedDict):
     stranded: dict[str, int]
     # The part of ``packets`` whose clients are pods on other nodes, by the connection's name.
     remote: dict[str, int]
-    # Whether a fault on pods has matched the cluster's IP packets, such as a kubelet's probes.
-    has_probes: bool
-    # What the user's programs have sent while ``packets`` was 0, and whether that is all.
+    # Whether ``packets`` has more than the upkeep of idle connections, apart from ``remote``; and
+    # the connections of ``remote`` for which it has.
+    has_activity: bool
+    active_remote: list[str]
+    # The size of the longest matched packet on the link: the user's, and the cluster's.
+    largest: int
+    cluster_largest: int
+    # What the user's programs have sent until an effect was certain, and whether that is all.
     flows: list[SentFlow]
     has_all_flows: bool
+    # The longest packet of those flows, before segmentation.
+    largest_sent: int
+    # How often each incident was expected to occur.
+    incidents: dict[str, float]
+    # Only for a watch: the pods that were waiting for requests when it began, each with whether it
+    # had a connection.
+    idle_pods: dict[str, bool]
 
 
 class NodeTallies(TypedDict):
-    """The tallies of all link faults; the collections are empty without such a fault."""
+    """The tallies of all link faults and watches; the collections are empty without any."""
 
     tallies: list[FaultTally]
     # The addresses on the node, each with the key of its pod, or "" for the node's own.
     addresses: dict[str, str]
     # The names of the latest connections that the node's exec probes have opened.
     exec_probes: list[str]
-    # When the node last noticed a request of the user's while it was watching for one, or 0.
-    noticed_at: float

@@ -17,7 +17,7 @@ from podwire.emulator.host.control.transport import not_listening
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.host.control.fault_tallies import NodeTallies
+    from podwire.emulator.host.control.fault_tallies import NodeTallies, Watches
     from podwire.emulator.host.control.transport import Accept, Streams
 
 # Undelivered bytes above which a writer's ``drain`` blocks, as with a full socket buffer.
@@ -30,12 +30,14 @@ class InProcess:
     def __init__(self) -> None:
         self._servers: dict[str, tuple[Accept, contextvars.Context]] = {}
         # By the address of each node; a function returns None while its node is down.
-        self.tally_readers: dict[str, Callable[[bool], NodeTallies | None]] = {}
+        self.tally_readers: dict[str, Callable[[Watches, Watches], NodeTallies | None]] = {}
 
-    def tallies_of(self, address: str, *, watch: bool = False) -> NodeTallies | None:
+    def tallies_of(
+        self, address: str, watch: Watches = (), unwatch: Watches = ()
+    ) -> NodeTallies | None:
         """Return a node's response to ``fault_tallies``; a call would reorder the loop's tasks."""
         read = self.tally_readers.get(address)
-        return None if read is None else read(watch)
+        return None if read is None else read(watch, unwatch)
 
     async def listen(self, address: str, accept: Accept) -> Callable[[], None]:
         """See ``ControlTransport``."""

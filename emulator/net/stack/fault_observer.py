@@ -27,5 +27,8 @@ class FaultObserver(Protocol):
     def sent(self, ns: NetNs, data: bytes) -> None:
         """Notice an IP packet that a socket has sent, after this kernel has handled it."""
 
+    def susceptible(self, incident: str, percent: float) -> None:
+        """Notice a packet that triggers an incident with this probability."""
+
     def unroutable(self, frame: bytes) -> None:
         """Notice a frame for which the program of a tap device has no route."""

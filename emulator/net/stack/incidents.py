@@ -47,10 +47,14 @@ class Incidents:
         self.affected: dict[str, tuple[Connection, float]] = {}
 
     def _occurs(self, name: str, connection: Connection) -> bool:
-        percent = self.probabilities.get(name)
-        if percent is None or self._ns.kernel.rng.random() * 100 >= percent:
+        percent, kernel = self.probabilities.get(name), self._ns.kernel
+        if percent is None:
             return False
-        self.affected[name] = connection, self._ns.kernel.clock()
+        if kernel.fault_observer is not None and kernel.sandbox is None:
+            kernel.fault_observer.susceptible(name, percent)
+        if kernel.rng.random() * 100 >= percent:
+            return False
+        self.affected[name] = connection, kernel.clock()
         return True
 
     def loses_dns_race(self, connection: Connection, packet: Packet, now: float) -> bool:

@@ -5,5 +5,6 @@ cluster, ``targets`` resolves names, and ``planner`` returns the values of ``net
 ``injector`` writes these to one of the ``stores``, sends them to the nodes, and stops machines.
 The ``actions``, such as a reset, happen once and store nothing.  The ``disruptions``, such as a
 drain, only call the API server.  ``counts`` reads how many packets the link faults have matched,
-``count_display`` presents the result, and ``misses`` explains a fault that has matched none.
+``count_display`` presents the result, and ``traffic`` finds the paths that the packets took.
+``misses`` decides whether a fault of any kind has had an effect.
 """

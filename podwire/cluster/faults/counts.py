@@ -17,7 +17,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies
+    from podwire.emulator.host.control.fault_tallies import FaultTally, NodeTallies, Watches
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import Fault
@@ -39,10 +39,14 @@ class FaultCount(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """The reports of the machines by name, and the names of those that have given none."""
+    """The reports of the machines by name, and the names of those that have given none.
+
+    ``is_complete`` is false if one of those was expected to respond.
+    """
 
     reports: Mapping[str, NodeTallies]
     silent: tuple[str, ...] = ()
+    is_complete: bool = True
 
 
 async def fault_counts(
@@ -65,23 +69,23 @@ async def read_tallies(
     status: ClusterStatus,
     connector: Connector,
     timeout_s: float = READ_TIMEOUT_S,
-    *,
-    watch: bool = False,
+    watch: Watches = (),
+    unwatch: Watches = (),
 ) -> Reading:
-    """Ask all working machines for their tallies; ``watch`` is as for ``fault_tallies``."""
+    """Ask all working machines for their tallies; the watches are as for ``fault_tallies``."""
     if isinstance(connector, InProcess):
-        return read_in_process(status, connector, watch=watch)
+        return read_in_process(status, connector, watch, unwatch)
     reports: dict[str, NodeTallies] = {}
 
     async def ask(name: str, address: str) -> None:
         with contextlib.suppress(PodwireError, OSError):
             async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
-                reports[name] = await client.fault_tallies(watch=watch)
+                reports[name] = await client.fault_tallies(watch, unwatch)
 
     async def update_probes(name: str, address: str) -> None:
         with contextlib.suppress(PodwireError, OSError):
             async with asyncio.timeout(timeout_s), NodeClient(address, connector) as client:
-                reports[name]["exec_probes"] = (await client.fault_tallies())["exec_probes"]
+                reports[name]["exec_probes"] += (await client.fault_tallies())["exec_probes"]
 
     entries = machines_of(status)
     await asyncio.gather(*(ask(e["name"], e["control"]) for e in entries if _may_respond(e)))
@@ -92,13 +96,16 @@ async def read_tallies(
         )
     names = (each["name"] for each in entries)
     silent = tuple(name for name in names if name not in reports)
-    return Reading(reports, silent)
+    is_complete = all(each["name"] in reports for each in entries if _may_respond(each))
+    return Reading(reports, silent, is_complete)
 
 
-def read_in_process(status: ClusterStatus, channel: InProcess, *, watch: bool = False) -> Reading:
+def read_in_process(
+    status: ClusterStatus, channel: InProcess, watch: Watches = (), unwatch: Watches = ()
+) -> Reading:
     """Read the tallies from the memory of simulated machines, without changing a seeded run."""
     found = {
-        each["name"]: channel.tallies_of(each["control"], watch=watch)
+        each["name"]: channel.tallies_of(each["control"], watch, unwatch)
         for each in machines_of(status)
     }
     reports = {name: report for name, report in found.items() if report is not None}
@@ -125,7 +132,9 @@ class Ledger:
 
     def add(self, reading: Reading) -> None:
         """Take a newer reading."""
-        self.latest = reading
+        # Without any report, the silent machines are still those of the previous reading.
+        is_blank = not (reading.reports or reading.silent)
+        self.latest = self.latest._replace(is_complete=False) if is_blank else reading
         for name, report in reading.reports.items():
             self.addresses |= {ip: (name, pod) for ip, pod in report["addresses"].items()}
             self._exec_probes[name] = report["exec_probes"]
@@ -140,10 +149,15 @@ class Ledger:
         assert isinstance(as_sent, LinkFault)
         return [(name, each) for (name, _), each in self._tallies.get(as_sent, {}).items()]
 
+    def is_counting(self, name: str, fault: LinkFault) -> bool:
+        """Return whether a machine's report in the latest reading has a tally for a fault."""
+        reported = self.latest.reports[name]["tallies"]
+        return any(each in reported for machine, each in self.tallies(fault) if machine == name)
+
     def count(self, fault: LinkFault) -> FaultCount:
         """Return the sum of a fault's tallies."""
         packets = cluster_packets = 0
-        probes = {each for of_machine in self._exec_probes.values() for each in of_machine}
+        probes = self._probes()
         for name, tally in self.tallies(fault):
             stranded = tally["stranded"].items()
             of_probes = sum(n for each, n in tally["remote"].items() if each in probes)
@@ -151,6 +165,24 @@ class Ledger:
             packets += sum(count for ip, count in stranded if self._strands(fault, name, ip))
             cluster_packets += tally["cluster_packets"] + of_probes
         return FaultCount(packets, cluster_packets, self.latest.silent)
+
+    def has_activity(self, fault: LinkFault) -> bool:
+        """Return whether a fault has matched more than the upkeep of the user's connections."""
+        probes = self._probes()
+        return any(
+            tally["has_activity"] or not probes.issuperset(tally["active_remote"])
+            for _, tally in self.tallies(fault)
+        )
+
+    def has_stranded(self, fault: LinkFault) -> bool:
+        """Return whether a fault has left packets of the user's without a route or a neighbor."""
+        tallies = self.tallies(fault)
+        return any(
+            self._strands(fault, name, ip) for name, each in tallies for ip in each["stranded"]
+        )
+
+    def _probes(self) -> set[str]:
+        return {each for of_machine in self._exec_probes.values() for each in of_machine}
 
     def _strands(self, fault: LinkFault, source: str, address: str) -> bool:
         """Return whether a fault is the reason why a machine has no way to an address."""

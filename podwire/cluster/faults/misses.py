@@ -1,259 +1,433 @@
-"""Decides whether a link fault has missed the user's traffic, and describes the traffic's path.
+"""Decides whether a fault of a test has had an effect, and explains one that has had none.
 
-A fault that has matched none of the user's packets can still have had its effect: it may have
-caused a detour or a failover, or another fault may have stopped the packets before it.  A miss is
-reported only if none of these is possible.  Everything here is pure.
+A fault can have its effect without touching a packet of the user's: it may cause a detour or a
+failover, or another fault may stop the packets before it.  A fault has missed only if the record
+rules all of that out.  Everything here is pure.
 """
 
 from __future__ import annotations
 
-import ipaddress
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.cluster.faults.checks import SERVERS
+from podwire.cluster.faults.counts import Ledger
+from podwire.cluster.faults.disruptions import has_ended
+from podwire.cluster.faults.planner import host_of
+from podwire.cluster.faults.traffic import Traffic, link_remedies
 from podwire.emulator.base.text.phrases import counted
-from podwire.emulator.net.addr import parse_address
-from podwire.emulator.net.faults import MACHINE, machine
-from podwire.emulator.net.topology import Topology
+from podwire.emulator.host.control.fault_tallies import SYSTEM_NAMESPACES
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.client.meta import controller_of, key_of, parse_time
+from podwire.emulator.net.faults import (
+    CRASH,
+    DNS,
+    HANG,
+    INCIDENTS,
+    MACHINE,
+    POD,
+    POWEROFF,
+    SLOW,
+    Impairment,
+    Incident,
+    LinkFault,
+    ProcessFault,
+    machines,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
-    from podwire.cluster.faults.counts import Ledger
-    from podwire.emulator.host.control.fault_tallies import SentFlow
+    from podwire.cluster.faults.disruptions import Pod
+    from podwire.cluster.faults.traffic import Path
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
-    from podwire.emulator.net.faults import LinkFault
+    from podwire.emulator.net.faults import Fault
 
-# The paths that a description names.
-MAX_PATHS: Final = 3
-_DNS_PORT: Final = 53
-_NODE_PORTS: Final = range(30000, 32768)
-
-
-class Period(NamedTuple):
-    """How long a fault lasted, and whether another fault was active during some of that time."""
-
-    duration_s: float
-    has_other_faults: bool
-
-
-class End(NamedTuple):
-    """One end of a flow; ``machine`` and the key of the ``pod`` are "" if there is none."""
-
-    address: str
-    machine: str
-    pod: str
-
-    def __str__(self) -> str:
-        return f"pod {self.pod} on {self.machine}" if self.pod else self.machine or self.address
+# A random fault is judged by its expected number of effects, so that chance fails no test.
+MIN_EXPECTED: Final = 0.1
+# The most that tunnels and encryption add to a packet, and the MTU that links have by default.
+MAX_TUNNEL_BYTES: Final = 150
+DEFAULT_MTU: Final = 1500
+# The pods that a message names.
+MAX_PODS: Final = 8
+OPT_OUT: Final = "If that is intended, pass may_miss=True."
+# The kinds that end connections, so that the loss of a FIN matters.
+_CLOSING: Final = frozenset((CRASH, POWEROFF, "reset", "delete_pod", "rollout_restart", "drain"))
+# The networks whose routes do not depend on the quality of links.
+_STATIC_NETWORKS: Final = ("flannel", "calico")
+_SEND_TRAFFIC: Final = "Send the requests, and await them, while the fault is active"
 
 
-class Path(NamedTuple):
-    """A flow with its ends, and whether the fault's sides and direction fit each way."""
+class Miss(NamedTuple):
+    """Why a fault has had no effect, and what to change."""
 
-    flow: SentFlow
-    client: End
-    server: End
-    forward: bool
-    backward: bool
+    reason: str
+    remedy: str
+
+
+# For the kinds that report all their effects in ``Effects.count``.
+_UNCOUNTED: Final = {
+    CRASH: Miss("it killed no program", "Wait until the pods are running"),
+    "reset": Miss(
+        "its sides had no established connection",
+        "Open the connection first, and name the pods or nodes at its ends",
+    ),
+    "delete_pod": Miss(
+        "all those pods were terminating or gone", "Wait until a replacement exists"
+    ),
+    "rollout_restart": Miss("the workload has no pods", "Wait until its pods exist"),
+    "drain": Miss(
+        "it evicted none of the test's pods",
+        "Name a node with pods that have a controller, as with serve(kind='Deployment'), and that "
+        "no PodDisruptionBudget protects",
+    ),
+}
+
+
+@dataclass(eq=False)
+class Effects:
+    """What happened during one fault; ``kind`` is the name of its method."""
+
+    kind: str
+    text: str
+    faults: Sequence[Fault] = ()
+    # Only for ``mtu`` and ``sysctl``: the machine, and its new MTU.
+    node: str = ""
+    mtu: int = 0
+    # The effects that need no interpretation: broken connections, killed programs, evicted pods,
+    # and served code that a freeze held up.
+    count: int = 0
+    # What the kind knows about the cause of a miss, as sentences.
+    remarks: list[str] = field(default_factory=list[str])
+    # The link fault or the watch whose tallies in the ledger have the traffic.
+    scope: LinkFault | None = None
+    ledger: Ledger = field(default_factory=Ledger)
+    began_at: float = 0
+    duration_s: float = 0
+    # The kinds of the faults that were active during some of that time.
+    others: set[str] = field(default_factory=set[str])
+    # The machines, and the keys of the pods, in which the test has started a command.
+    commands: set[str] = field(default_factory=set[str])
+    was_diagnosed: bool = False
+    # Whether the test has programs of its own, and the keys of the pods with served code.
+    has_programs: bool = True
+    served: set[str] = field(default_factory=set[str])
+    # At the end: the pods that the fault names, or that run on its machines; without either, all.
+    pods: Sequence[Pod] = ()
 
     @property
-    def is_dns(self) -> bool:
-        """Whether it is a DNS query."""
-        return self.flow["dialed_port"] == _DNS_PORT
+    def process(self) -> ProcessFault | None:
+        """The first fault of a process; the others differ only in their machine."""
+        return next((each for each in self.faults if isinstance(each, ProcessFault)), None)
 
     @property
-    def is_translated(self) -> bool:
-        """Whether the client has dialed another address than the server's, such as a Service's."""
-        return self.flow["dialed"] != self.flow["server"]
-
-    @property
-    def is_to_node_port(self) -> bool:
-        """Whether a pod has called a NodePort, which another node may have passed on."""
-        is_to_node = bool(self.server.machine and not self.server.pod)
-        return bool(self.client.pod) and is_to_node and self.flow["dialed_port"] in _NODE_PORTS
-
-    def __str__(self) -> str:
-        flow, client = self.flow, str(self.client)
-        if flow["is_from_host"]:
-            client = f"the host, through its entrance on {self.client.machine}"
-        elif not self.client.pod and self.client.machine:
-            client += " itself"
-        port = f" port {flow['port']}" if flow["port"] else ""
-        via = f", addressed as {flow['dialed']} port {flow['dialed_port']}"
-        return f"{client} → {self.server} ({flow['protocol']}{port}{via * self.is_translated})"
+    def machines(self) -> list[str]:
+        """The machines that fail as a whole."""
+        processes = (each for each in self.faults if isinstance(each, ProcessFault))
+        return [each.machine for each in processes if not each.program]
 
 
-def describe_miss(fault: LinkFault, ledger: Ledger, status: ClusterStatus, period: Period) -> str:
-    """Return where the traffic went instead of through a fault, and a remedy; "" without a miss."""
-    if not _has_matched_nothing(fault, ledger, period):
+def watch_for(effects: Effects, name: str) -> LinkFault | None:
+    """Return the watch that records the traffic during a fault, if it needs one."""
+    process = effects.process
+    if process is not None and process.pods is not None and process.kind != CRASH:
+        return LinkFault((process.pods,), (), Impairment(), process.kind == SLOW, owner=name)
+    named = [effects.node] if effects.node else effects.machines
+    if named or effects.kind == "incident" or (process is not None and process.program == DNS):
+        return LinkFault(machines(*named), (), Impairment(), owner=name)
+    return None
+
+
+def is_of_control_plane(effects: Effects, status: ClusterStatus) -> bool:
+    """Return whether a fault is one of a daemon, the API server or etcd, which are never idle."""
+    if (process := effects.process) is not None and process.program:
+        return process.program not in (POD, DNS)
+    links = [each for each in effects.faults if isinstance(each, LinkFault)]
+    named = [target.name for each in links if not each.involves_pods for target in each.targets]
+    servers = {*SERVERS, *(host_of(status, name) for name in SERVERS)}
+    return not servers.isdisjoint((*named, *effects.machines))
+
+
+def describe_miss(effects: Effects, status: ClusterStatus) -> str:
+    """Return the message about a fault without effect, or "" if it may have had one."""
+    if effects.count or is_of_control_plane(effects, status):
         return ""
-    case = _Case(fault, ledger, status, period)
-    if not case.paths or case.is_about_the_cluster() or case.may_have_had_an_effect():
+    if effects.was_diagnosed and not effects.has_programs:
         return ""
-    # Queries only accompany the traffic that a test is about.
-    paths = [each for each in case.paths if not each.is_dns] or case.paths
-    texts = [*dict.fromkeys(map(str, paths))]
-    lines = [f"  {each}" for each in texts[:MAX_PATHS]]
-    if len(texts) > MAX_PATHS:
-        lines.append(f"  and {counted(len(texts) - MAX_PATHS, 'more path')}")
-    remedy = next(_remedies(fault, paths), "Name the pods or nodes of that path")
-    return "\n".join((*lines, remedy))
+    miss: Miss | None
+    if effects.scope is None:
+        miss, paths = _UNCOUNTED[effects.kind], _describe_placement(effects.pods)
+    else:
+        traffic = Traffic(effects.scope, effects.ledger, status)
+        miss, paths = _Case(effects, traffic, status).miss(), traffic.describe()
+    if miss is None:
+        return ""
+    heading = f"the fault '{effects.text}' had no effect: {miss.reason}."
+    return "\n".join((heading, *paths, *effects.remarks, f"{miss.remedy}.", OPT_OUT))
 
 
-def met_no_traffic(fault: LinkFault, ledger: Ledger, status: ClusterStatus, period: Period) -> bool:
-    """Return whether the user's programs sent nothing during a fault that is about them."""
-    if not _has_matched_nothing(fault, ledger, period):
-        return False
-    case = _Case(fault, ledger, status, period)
-    return not case.paths and not case.is_about_the_cluster()
+def _describe_placement(pods: Sequence[Pod]) -> list[str]:
+    """Return the lines that say where the test's pods run."""
+    lines = [
+        f"  pod {key_of(pod)} on {pod['spec'].get('nodeName') or 'no node'}"
+        + ("" if controller_of(pod) else ", without a controller")
+        for pod in pods
+        if is_users(key_of(pod)) and not has_ended(pod)
+    ]
+    if len(lines) > MAX_PODS:
+        lines[MAX_PODS:] = [f"  and {counted(len(lines) - MAX_PODS, 'more pod')}"]
+    return ["The test's pods are:", *lines] if lines else []
 
 
-def _has_matched_nothing(fault: LinkFault, ledger: Ledger, period: Period) -> bool:
-    """Return whether the count is certainly 0, and all flows are known."""
-    if ledger.latest.silent and not period.has_other_faults:
-        return False  # those machines may have counted packets
-    has_all_flows = all(tally["has_all_flows"] for _, tally in ledger.tallies(fault))
-    return ledger.count(fault).packets == 0 and has_all_flows
+def is_users(pod: str) -> bool:
+    """Return whether the key of a pod is outside the cluster's own namespaces."""
+    return bool(pod) and pod.partition("/")[0] not in SYSTEM_NAMESPACES
 
 
 class _Case:
-    """The traffic during a fault that has matched none of it."""
+    """The verdict on a fault whose effect depends on the traffic; None means an effect."""
 
-    def __init__(
-        self, fault: LinkFault, ledger: Ledger, status: ClusterStatus, period: Period
-    ) -> None:
-        self._fault = fault
-        self._ledger = ledger
+    def __init__(self, effects: Effects, traffic: Traffic, status: ClusterStatus) -> None:
+        self._effects = effects
+        self._traffic = traffic
         self._status = status
-        self._period = period
-        self._topology = Topology.from_json(status["topology"])
-        self._named = {each.name for each in fault.targets if each.kind == MACHINE}
-        flows = [(name, flow) for name, tally in ledger.tallies(fault) for flow in tally["flows"]]
-        # The ledger lacks the pods that were deleted before it was read.
-        self._senders = {
-            flow["server" if flow["is_reply"] else "client"]: (name, flow["sender"])
-            for name, flow in flows
-            if flow["sender"]
-        }
-        # A probe's flow serves only to remove the replies that the server's node has reported.
-        self.paths = [
-            self._path(name, flow) for name, flow in _without_repeats(flows) if not flow["is_probe"]
-        ]
+        self._fault = traffic.fault
+        self._paths = traffic.paths
+        self._pods = [each for each in effects.pods if not has_ended(each)]
 
-    def _end(self, address: str) -> End:
-        if found := self._senders.get(address) or self._ledger.addresses.get(address):
-            return End(address, *found)
-        known = self._topology.by_address.get(parse_address(address))
-        return End(address, known.name if known and known.kind != "gateway" else "", "")
+    def miss(self) -> Miss | None:
+        effects, process = self._effects, self._effects.process
+        if not self._traffic.is_known(restarted=effects.machines):
+            return None
+        if process is not None and process.program:
+            return self._of_dns() if process.program == DNS else self._of_pods(process)
+        if process is not None:
+            return self._of_machines(process)
+        if effects.node:
+            return self._of_setting()
+        first = effects.faults[0]
+        return self._of_incident(first) if isinstance(first, Incident) else self._of_link()
 
-    def _path(self, node: str, flow: SentFlow) -> Path:
-        client, server = self._end(flow["client"]), self._end(flow["server"])
-        if flow["is_from_host"]:
-            client = client._replace(machine=node)
+    def _missed(self, reason: str, remedy: str) -> Miss:
+        return Miss(reason, remedy if self._paths else _SEND_TRAFFIC)
+
+    def _of_link(self) -> Miss | None:
+        effects, fault, impairment = self._effects, self._fault, self._fault.impairment
+        count = effects.ledger.count(fault)
+        packets = count.packets or 0
+        is_noticeable = not packets or impairment.chance >= MIN_EXPECTED
+        if not effects.has_programs and is_noticeable and self._carries_cluster_traffic():
+            return None
+        if self._has_failed_probes() or self._has_isolated_pods():
+            return None
+        is_active = self._has_matched_activity(packets)
+        if not is_active:
+            packets = 0
+        if not effects.has_programs:
+            packets += count.cluster_packets or 0
+        miss = self._of_matched(packets)
+        if packets and miss is None:
+            return None
+        if self._may_have_diverted_traffic(has_matched=is_active):
+            return None
+        if is_active:
+            return miss
+        remedies = link_remedies(fault, self._traffic.main_paths)
+        remedy = next(remedies, "Name the pods or nodes of one of those paths")
+        if count.packets:
+            return self._missed("it matched only the packets of idle connections", remedy)
+        return self._missed("it matched none of the test's packets", remedy)
+
+    def _has_matched_activity(self, packets: int) -> bool:
+        """Return whether the matched packets are more than the upkeep of idle connections."""
+        ledger = self._effects.ledger
+        return bool(packets) and (
+            ledger.has_activity(self._fault)
+            # A fault in one direction can match only the ACKs of a transfer.
+            or any(map(self._is_between_sides, self._paths))
+            or (bool(self._paths) and ledger.has_stranded(self._fault))
+            or not _CLOSING.isdisjoint(self._effects.others)
+        )
+
+    def _of_matched(self, packets: int) -> Miss | None:
+        """Decide whether the settings do anything to the packets that the fault has matched."""
+        impairment = self._fault.impairment
+        largest = max((each["largest"] for each in self._traffic.tallies), default=0)
+        expected = round(packets * impairment.chance, 9)
+        if expected >= MIN_EXPECTED or 0 < impairment.mtu < largest:
+            return None
+        if self._has_dropped_large_cluster_packets() and not self._effects.has_programs:
+            return None
+        matched = f"it matched {counted(packets, 'packet')}"
+        if impairment.mtu and not impairment.chance:
+            reason = f"{matched}, but the longest had only {largest} bytes"
+            return Miss(reason, "Lower mtu=, or send more data at a time")
+        return Miss(
+            f"{matched}, and was expected to affect only {expected:.2g} of them",
+            "The settings are percentages, so half of the packets is 50: raise them, or send more",
+        )
+
+    def _has_dropped_large_cluster_packets(self) -> bool:
+        mtu = self._fault.impairment.mtu
+        return any(0 < mtu < each["cluster_largest"] for each in self._traffic.tallies)
+
+    def _carries_cluster_traffic(self) -> bool:
+        """Return whether a link has periodic traffic, which may be uncounted or not yet due."""
         if self._fault.involves_pods:
-            return Path(flow, client, server, flow["forward"], flow["backward"])
-        ends = machine(client.machine), machine(server.machine)
-        return Path(
-            flow, client, server, self._fault.affects(*ends), self._fault.affects(*ends[::-1])
-        )
+            return not self._fault.far and self._has_probes()
+        has_routing = self._status.get("network") != "flannel" or bool(self._status["routers"])
+        return not self._fault.far or has_routing
 
-    def is_about_the_cluster(self) -> bool:
-        """Return whether the fault separates machines from the API server or etcd."""
-        servers = {each.name for each in self._topology.of_kind("server")}
-        return not self._fault.involves_pods and not self._named.isdisjoint(servers)
-
-    def may_have_had_an_effect(self) -> bool:
-        """Return whether the traffic may have gone another way without the fault."""
-        if self._period.has_other_faults and all(each.is_dns for each in self.paths):
-            return True  # the programs may never have learned an address
-        if any(self._is_between_sides(each) or self._lacks_backend(each) for each in self.paths):
+    def _may_have_diverted_traffic(self, *, has_matched: bool) -> bool:
+        """Return whether traffic may have passed the link if there were no faults."""
+        paths, impairment = self._paths, self._fault.impairment
+        if has_matched:
+            # The probes of such a network detect a small MTU before the user's packets do.
+            is_adaptive = self._status.get("network") not in _STATIC_NETWORKS
+            return is_adaptive and self._has_dropped_large_cluster_packets()
+        if self._may_lack_addresses() or any(map(self._traffic.lacks_backend, paths)):
             return True
-        has_loss = bool(self._fault.impairment.loss or self._fault.impairment.mtu)
-        return has_loss and (
-            self._may_have_caused_failover() or any(map(self._is_relayed, self.paths))
+        has_loss = bool(impairment.loss or impairment.mtu)
+        return any(
+            self._is_between_sides(each) or (has_loss and self._traffic.is_relayed(each))
+            for each in paths
         )
+
+    def _may_lack_addresses(self) -> bool:
+        """Return whether another fault may have kept the programs from resolving their names."""
+        paths = self._paths
+        return bool(self._effects.others and paths) and all(each.is_dns for each in paths)
 
     def _is_between_sides(self, path: Path) -> bool:
-        """Return whether only a detour or an earlier fault has kept a flow from the fault."""
+        """Return whether a flow fits the sides, the direction and the port of the fault."""
         flow = path.flow
         if self._fault.impairment.port not in (0, flow["port"], flow["dialed_port"]):
             return False
         if flow["protocol"] != "UDP":
             return path.forward or path.backward
-        return path.forward or (
-            path.backward and (flow["is_reply"] or self._period.has_other_faults)
+        return path.forward or (path.backward and (flow["is_reply"] or bool(self._effects.others)))
+
+    def _has_probes(self) -> bool:
+        containers = (each for pod in self._pods for each in pod["spec"]["containers"])
+        return any(name.endswith("Probe") for each in containers for name in each)
+
+    def _has_failed_probes(self) -> bool:
+        """Return whether the fault may have made its pods unready, or restarted them."""
+        fault = self._fault
+        has_machine = any(each.kind == MACHINE for each in fault.targets)
+        if not fault.involves_pods or (fault.far and not has_machine) or not self._has_probes():
+            return False
+        return any(
+            each["status"] != "True"
+            or parse_time(each.get("lastTransitionTime")) > self._effects.began_at
+            for pod in self._pods
+            for each in dig(pod, "status", "conditions") or ()
+            if each["type"] == "Ready"
         )
 
-    def _lacks_backend(self, path: Path) -> bool:
-        """Return whether a flow to a Service has ended before its server was chosen."""
-        ranges = (self._status["service_cidr"], self._status.get("service_cidr6"))
-        address = ipaddress.ip_address(path.server.address)
-        return any(address in ipaddress.ip_network(each) for each in ranges if each)
+    def _hosted(self) -> set[str]:
+        """Return the keys of the pods that were on the fault's machines."""
+        addresses = self._effects.ledger.addresses.values()
+        found = {pod for name, pod in addresses if pod and name in self._traffic.named}
+        return found | {*map(key_of, self._pods)}
 
-    def _may_have_caused_failover(self) -> bool:
-        """Return whether the fault may have taken pods out of a Service that was then called."""
-        if not any(each.is_translated for each in self.paths):
-            return False
-        if self._fault.involves_pods:
-            return any(tally["has_probes"] for _, tally in self._ledger.tallies(self._fault))
-        hosts = {name for name, pod in self._ledger.addresses.values() if pod}
-        is_isolated = not self._fault.far and not self._named.isdisjoint(hosts)
-        return is_isolated and self._period.duration_s >= self._status.get("not_ready_after_s", 0)
+    def _has_isolated_pods(self) -> bool:
+        """Return whether a link fault may have made a node with pods ``NotReady``."""
+        fault = self._fault
+        has_loss = bool(fault.impairment.loss or fault.impairment.mtu)
+        return has_loss and not fault.far and not fault.involves_pods and self._may_be_not_ready()
 
-    def _is_relayed(self, path: Path) -> bool:
-        """Return whether routing chooses a flow's links, among which the fault's may have been."""
-        ends = path.client.machine, path.server.machine
-        if self._fault.involves_pods or ends[0] == ends[1]:
-            return False
-        if any(each.name in self._named for each in self._topology.of_kind("router")):
+    def _may_be_not_ready(self) -> bool:
+        """Return whether the fault's nodes may have lost pods that matter to the test."""
+        # The last heartbeat can be well before the fault.
+        is_long = self._effects.duration_s >= self._status.get("not_ready_after_s", 0) / 2
+        hosted = self._hosted()
+        uses_dns = any(each.is_dns for each in self._paths)
+        return is_long and (any(map(is_users, hosted)) or (bool(hosted) and uses_dns))
+
+    def _has_held_up(self, pods: set[str]) -> bool:
+        """Return whether a freeze of these pods may have held up work that needed no new packet."""
+        idle = {
+            key: has for each in self._traffic.tallies for key, has in each["idle_pods"].items()
+        }
+        # Only served code reveals whether it is about to write to an open connection.
+        return any(
+            key not in idle
+            or key in self._effects.commands
+            or (idle[key] and key not in self._effects.served)
+            for key in pods
+        )
+
+    def _may_be_hidden(self) -> bool:
+        """Return whether traffic may have been meant for another server than it shows."""
+        return self._may_lack_addresses() or any(
+            self._traffic.lacks_backend(each) or each.is_opaque for each in self._paths
+        )
+
+    def _of_pods(self, process: ProcessFault) -> Miss | None:
+        if not self._effects.has_programs and (not self._paths or self._has_probes()):
+            return None
+        is_reached = any(map(self._is_between_sides, self._paths)) or self._may_be_hidden()
+        if is_reached or self._has_failed_probes():
+            return None
+        remedy = "Name the pod of one of those paths; a pooled connection stays with one replica"
+        if process.kind == SLOW:
+            return self._missed("its pods sent none of the test's packets", remedy)
+        if self._has_held_up({*map(key_of, self._pods)}):
+            return None
+        return self._missed("its pods had no work, and received no request", remedy)
+
+    def _of_dns(self) -> Miss | None:
+        if any(each.is_dns for each in self._paths):
+            return None
+        if not self._effects.has_programs and not self._paths:
+            return None
+        return self._missed(
+            "no name was looked up",
+            "Pooled connections and cached names need no lookup: use a new client in the block",
+        )
+
+    def _uses_machines(self) -> bool:
+        """Return whether the test's traffic or commands may have needed the fault's machines."""
+        named = self._traffic.named
+        if not self._effects.has_programs or not named.isdisjoint(self._effects.commands):
             return True
-        return not self._topology.has_two_way_link(*ends) or self._ledger.separates(*ends)
+        return self._may_be_hidden() or any(
+            not named.isdisjoint(each.machines) or self._traffic.is_relayed(each)
+            for each in self._paths
+        )
 
+    def _of_machines(self, process: ProcessFault) -> Miss | None:
+        if self._uses_machines() or (process.kind != SLOW and self._may_be_not_ready()):
+            return None
+        pods = {*filter(is_users, self._hosted())}
+        remedy = "Name a node of one of those paths, or place the pods with node="
+        if process.kind in (HANG, SLOW):
+            reason = "it held up none of the test's programs and packets"
+            return None if self._has_held_up(pods) else self._missed(reason, remedy)
+        reason = "it killed none of the test's programs, and stopped none of its packets"
+        return None if pods else Miss(reason, "Name a node that runs the test's pods")
 
-def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, SentFlow]]:
-    """Keep one view of each flow: the client's, after NAT, unless only the server has one."""
-    requests = [(name, flow) for name, flow in flows if not flow["is_reply"]]
-    translated = {_dialed(flow) for _, flow in requests if flow["dialed"] != flow["server"]}
-    requests = [
-        (name, flow)
-        for name, flow in requests
-        if flow["dialed"] != flow["server"] or _dialed(flow) not in translated
-    ]
-    servers = {(flow["server"], flow["port"]) for _, flow in requests}
-    replies = (each for each in flows if each[1]["is_reply"])
-    return requests + [
-        each for each in replies if (each[1]["server"], each[1]["port"]) not in servers
-    ]
+    def _of_setting(self) -> Miss | None:
+        effects = self._effects
+        if not self._uses_machines():
+            remedy = "Name a node of one of those paths, or place the pods with node="
+            return self._missed(f"none of the test's packets passed {effects.node}", remedy)
+        largest = max((each["largest_sent"] for each in self._traffic.tallies), default=0)
+        fits = largest + MAX_TUNNEL_BYTES <= min(effects.mtu, DEFAULT_MTU)
+        if fits and effects.has_programs and self._paths:
+            reason = f"the longest of the test's packets had only {largest} bytes"
+            return Miss(reason, "Lower the size, or send more data at a time")
+        return None
 
-
-def _dialed(flow: SentFlow) -> tuple[str, str, int, bool]:
-    return flow["client"], flow["dialed"], flow["dialed_port"], flow["is_probe"]
-
-
-def _remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:
-    """Yield the likely mistakes, the most specific first."""
-    for path in paths:
-        if (port := fault.impairment.port) and (path.forward or path.backward):
-            yield f"The fault applies only to port {port}: change port="
-        elif path.backward:
-            yield "The fault applies only in the other direction: swap its sides, or omit one_way="
-    pods = [end.pod.partition("/") for path in paths for end in (path.client, path.server)]
-    for target in fault.targets:
-        for namespace, _, name in pods:
-            if target.namespace not in ("", namespace) and name.startswith(target.name):
-                yield f"The fault's pods are in {target.namespace}: pass namespace={namespace!r}"
-    for path in paths:
-        if not fault.involves_pods and path.client.machine == path.server.machine:
-            yield f"That traffic stays on {path.client.machine}: name pods, or pass node="
-        elif path.flow["is_from_host"]:
-            yield (
-                "An address from url() or a NodePort on the host bypasses the client's pod: use "
-                "the Service's name in served code, and session(pod=…) in the test"
+    def _of_incident(self, incident: Incident) -> Miss | None:
+        expected = sum(each["incidents"].get(incident.name, 0) for each in self._traffic.tallies)
+        if round(expected, 9) >= MIN_EXPECTED:
+            return None
+        if expected:
+            return Miss(
+                f"it was expected to occur only {expected:.2g} times",
+                "The probability is a percentage, so half is 50: raise it, or send more",
             )
-        elif fault.involves_pods and fault.far and path.is_to_node_port:
-            yield (
-                "A NodePort masquerades its client, so a fault between pods does not recognize "
-                "that traffic: call the Service by its name, or name the nodes"
-            )
-        elif fault.involves_pods and path.client.pod.partition("/")[2].startswith("call-"):
-            yield "call() creates a pod for each call: pass pod= to use that of the fault"
+        remedy = f"It affects only {INCIDENTS[incident.name]}"
+        return Miss("no packet could trigger it", remedy)

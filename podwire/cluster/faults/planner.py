@@ -51,7 +51,7 @@ from podwire.emulator.net.faults import (
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.node_base.fault_store import Faults, FaultStore
     from podwire.cluster.faults.replica_numbers import ReplicaNumbers
@@ -122,6 +122,18 @@ class Planner:
     def is_machine(self, name: str) -> bool:
         """Return whether a name is that of a machine or its Node object."""
         return self._by_host_name(name) in self._machines
+
+    async def pods_of(self, targets: Sequence[Target]) -> list[Mapping[str, Any]]:
+        """Return the pods that targets name, or that run on the machines among them."""
+        found = []
+        for target in targets:
+            if target.kind != MACHINE:
+                found += await self._resolver.pods_of(target)
+                continue
+            for node, name in self._hosts.items():
+                if node and name == target.name:
+                    found += await self._resolver.pods_on(node)
+        return found
 
     def check_reachable(self, name: str) -> None:
         """Raise PodwireError if the name is that of a node or server on a lost machine."""

@@ -172,6 +172,10 @@ class Resolver:
         selector = None if service is None else service["spec"].get("selector")
         return [pod for pod in await self._list(POD) if matches(target, pod, lambda _: selector)]
 
+    async def pods_on(self, node: str) -> list[Mapping[str, Any]]:
+        """Return the pods that are bound to the Node object with this name."""
+        return [pod for pod in await self._list(POD) if pod["spec"].get("nodeName") == node]
+
     async def _list(self, kind: str) -> Sequence[Mapping[str, Any]]:
         if kind not in self._listed:
             if kind not in self.remembered:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.node_base.underlay_map import OnChange, UnderlayEntry
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.host.control.fault_tallies import NodeTallies
+    from podwire.emulator.host.control.fault_tallies import NodeTallies, Watches
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.kernel_driver import TimedKernel
@@ -194,8 +194,8 @@ class NodeHost(Component):
         self._site.control.tally_readers[str(self.config.control_socket)] = self._tallies
         return self.node.run()
 
-    def _tallies(self, watch: bool) -> NodeTallies | None:
-        return self.node.services.faults.tallies(watch) if self.host.is_up else None
+    def _tallies(self, watch: Watches, unwatch: Watches) -> NodeTallies | None:
+        return self.node.services.faults.tallies(watch, unwatch) if self.host.is_up else None
 
     async def kill(self) -> None:
         """Kill the node's programs: its kernel resets their connections."""

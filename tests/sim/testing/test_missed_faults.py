@@ -1,10 +1,10 @@
-"""A fault that the test's traffic goes past draws one warning, and no other fault does."""
+"""A fault without effect fails its block, and no other fault does."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import warnings
+import socket
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -12,7 +12,7 @@ import pytest
 import podwire
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Generator
     from pathlib import Path
 
     Test = Callable[[podwire.Cluster], Awaitable[None]]
@@ -42,8 +42,11 @@ SERVICE = {
 PODS = (pod("shop", "node-0"), pod("bank", "node-1"), pod("near", "node-1"))
 
 
-def warnings_of(test: Test, **settings: Any) -> list[str]:
-    """Run a test with the pods ``shop`` on node-0, and ``bank`` and ``near`` on node-1."""
+def run(test: Test, **settings: Any) -> None:
+    """Run a test with the pods ``shop`` on node-0, and ``bank`` and ``near`` on node-1.
+
+    Its session in ``shop`` is a program of its own, so the cluster's traffic does not count.
+    """
 
     async def main() -> None:
         async with podwire.Cluster(time="virtual", **{"nodes": 3, **settings}) as cluster:
@@ -51,12 +54,19 @@ def warnings_of(test: Test, **settings: Any) -> list[str]:
             for name in ("shop", "bank", "near"):
                 await cluster.wait(f"pod/{name}")
             await cluster.until(lambda: cluster.trace("shop", "bank:80"))
-            await test(cluster)
+            async with cluster.session(pod="shop"):
+                await test(cluster)
 
-    with warnings.catch_warnings(record=True) as shown:
-        warnings.simplefilter("always", RuntimeWarning)
-        podwire.run(main, time="virtual", seed=1)
-    return [str(each.message) for each in shown]
+    podwire.run(main, time="virtual", seed=1)
+
+
+@contextlib.contextmanager
+def missing(*parts: str) -> Generator[None]:
+    """Expect the error about a fault without effect, with these parts."""
+    with pytest.raises(AssertionError, match="may_miss=True") as raised:
+        yield
+    for part in parts:
+        assert part in str(raised.value)
 
 
 async def fetch(cluster: podwire.Cluster, source: str = "shop", host: str = "") -> bool:
@@ -176,12 +186,6 @@ async def one_of_two(cluster: podwire.Cluster) -> None:
         assert not await fetch(cluster)
 
 
-async def failing_block(cluster: podwire.Cluster) -> None:
-    with contextlib.suppress(AssertionError):
-        async with cluster.cut("near", "bank"):
-            assert not (await cluster.trace("shop", "bank:80")).delivered
-
-
 SHOP_TO_BANK = "pod default/shop on node-0 → pod default/bank on node-1 (TCP port 80, addressed as"
 MISPLACED = {
     other_pod: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK, "Name the pods or nodes"),
@@ -195,68 +199,127 @@ MISPLACED = {
     node_port: ("shop on node-0 → node-2 (TCP port 30080)", "node-2 itself → pod default/bank"),
     idle_node: ("node-2 ↔ all others delays", SHOP_TO_BANK),
     scheduled: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK),
-    scheduled_too_late: ("cut of shop and bank at 5 s met no traffic",),
-    scheduled_too_early: ("cut of shop and bank at 0 s met no traffic",),
-    never_began: ("cut of shop and bank at 5 s never began",),
+    scheduled_too_late: ("at 5 s, the fault", "sent nothing"),
+    scheduled_too_early: ("at 0 s, the fault", "sent nothing"),
+    never_began: ("at 5 s, the fault 'cut shop bank' never began",),
     masqueraded: ("A NodePort masquerades its client",),
     pod_calls_api: ("pod default/shop on node-0 → controlplane",),
     one_of_two: ("'default/shop ↔ default/near is cut'", SHOP_TO_BANK),
-    failing_block: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK),
 }
 
 
-@pytest.mark.parametrize("test", MISPLACED)
-def test_a_misplaced_fault_warns_once(test: Test) -> None:
-    [text] = warnings_of(test)
-    for part in MISPLACED[test]:
-        assert part in text
+def test_a_misplaced_link_fault_fails() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        for misplaced, parts in MISPLACED.items():
+            with missing(*parts):
+                await misplaced(cluster)
+            await cluster.until(lambda: fetch(cluster))
+
+    run(test)
 
 
 @pytest.mark.parametrize("network", ["calico", "gossip", "weave"])
-def test_every_network_notices_a_miss_and_a_test_of_routing_is_silent(network: str) -> None:
+def test_every_network_notices_a_miss(network: str) -> None:
     async def test(cluster: podwire.Cluster) -> None:
-        async with cluster.cut("node-1", "node-2"):
-            await asyncio.sleep(100)
-        await other_nodes(cluster)
+        with missing("'node-0 ↔ node-2 is cut'"):
+            await other_nodes(cluster)
 
-    [text] = warnings_of(test, network=network)
-    assert "'node-0 ↔ node-2 is cut'" in text
+    run(test, network=network)
 
 
-def test_faults_with_an_effect_or_without_traffic_are_silent(tmp_path: Path) -> None:
+def test_an_idle_connection_is_no_effect_until_it_breaks() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        network = cluster.network("near")
+        address = (await cluster.get("pod/bank"))["status"]["podIP"]
+        _, writer = await network.open_connection(address, 80)
+        with missing("only the packets of idle connections", SHOP_TO_BANK):
+            async with cluster.cut("near", "bank") as fault:
+                writer.close()
+                await asyncio.sleep(10)
+                assert await fetch(cluster)
+        assert fault.packets > 0
+
+        async def wait_for_data() -> None:
+            reader, writer = await asyncio.open_connection(address, 80)
+            sock = writer.get_extra_info("socket")
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT):
+                sock.setsockopt(socket.IPPROTO_TCP, option, 2)
+            await reader.read()
+
+        waiting = asyncio.create_task(cluster.call(wait_for_data, pod="shop"))
+        await asyncio.sleep(1)
+        async with cluster.cut("shop", "bank"):
+            with pytest.raises(TimeoutError):
+                await waiting
+
+    run(test)
+
+
+@pytest.mark.parametrize("sides", [("shop", "bank"), ("node-0", "node-1")])
+def test_settings_that_leave_the_packets_alone_fail(sides: tuple[str, str]) -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        for name in ("loss", "duplicate", "corrupt"):
+            with missing("percentages", SHOP_TO_BANK):
+                async with cluster.impair(*sides, **{name: 0.5}):
+                    await fetch(cluster)
+        with missing("the longest had only", SHOP_TO_BANK):
+            async with cluster.impair(*sides, mtu=1400):
+                assert await fetch(cluster)
+        with missing("sent nothing", "await them"):
+            async with cluster.cut(*sides):
+                await asyncio.sleep(1)
+        hits: list[dict[str, Any]] = [
+            *({name: 2} for name in ("loss", "duplicate", "corrupt")),
+            *({"delay": 0.01}, {"jitter": 0.01}, {"rate": "1mbit"}, {"mtu": 200}),
+            {"delay": 0.01, "reorder": 25},
+        ]
+        for settings in hits:
+            async with cluster.impair(*sides, **settings) as fault:
+                await fetch(cluster)
+            assert fault.packets > 0
+        with pytest.raises(podwire.UsageError, match="reorder has no effect without delay"):
+            cluster.impair(*sides, loss=50, reorder=25)
+
+    run(test)
+
+
+def test_faults_that_may_miss_and_failing_blocks(tmp_path: Path) -> None:
     replay = tmp_path / "replay.yaml"
     replay.write_text("faults:\n- {cut: [near, bank], for: 10s}\n")
+    entries = [{"cut": ["near", "bank"], "for": "1s"}, {"reset": "near"}]
 
+    async def test(cluster: podwire.Cluster) -> None:
+        for block in (
+            cluster.cut("near", "bank", may_miss=True),
+            cluster.hang("near", may_miss=True),
+            cluster.schedule(entries, may_miss=True),
+            cluster.schedule(replay),
+            cluster.cut("node-0", "controlplane"),
+            cluster.hang("node-2/kubelet"),
+            cluster.crash("kube-proxy"),
+            cluster.slow("etcd"),
+        ):
+            async with block:
+                await asyncio.sleep(2)
+                assert (await cluster.exec("shop", "true")).exit_code == 0
+        for block in (cluster.cut("near", "bank"), cluster.hang("near"), cluster.schedule(entries)):
+            with pytest.raises(TimeoutError):
+                async with block:
+                    await asyncio.wait_for(asyncio.Event().wait(), 2)
+
+    run(test)
+
+
+def test_a_trace_is_traffic() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with cluster.cut("shop", "bank"):
             assert not (await cluster.trace("shop", "bank:80")).delivered
-        async with cluster.session(pod="shop") as http:
-            await (await http.get("http://bank/")).read()
-            async with cluster.cut("node-2"):  # an idle connection closes meanwhile
-                await cluster.diagnose()
-                await asyncio.sleep(100)
-        async with cluster.cut("node-0", "controlplane"):
-            assert await fetch(cluster)
-        async with cluster.cut("near", "bank", may_miss=True):
-            assert await fetch(cluster)
-        missing = [{"cut": ["near", "bank"]}]
-        for block in (cluster.schedule(missing, may_miss=True), cluster.schedule(replay)):
-            async with block:
-                await asyncio.sleep(1)
-                assert await fetch(cluster)
+        async with cluster.cut("node-0", "node-1") as fault:
+            await cluster.trace_matrix()
+        assert fault.packets > 0
 
-    assert warnings_of(test) == []
-
-
-def test_the_warning_names_the_line_of_the_block() -> None:
-    async def test(cluster: podwire.Cluster) -> None:
-        for block in (other_nodes, never_began):
-            with pytest.warns(RuntimeWarning) as shown:
-                await block(cluster)
-            line = block.__code__.co_firstlineno + 1
-            assert [(each.filename, each.lineno) for each in shown] == [(__file__, line)]
-
-    assert warnings_of(test) == []
+    run(test)
 
 
 @pytest.mark.parametrize(
@@ -272,12 +335,9 @@ def test_exec_probes_are_not_the_tests_traffic(command: str) -> None:
         }
         await cluster.apply([probed])
         await cluster.wait("pod/probed")
-        async with cluster.cut("node-0", "node-2"):
-            await asyncio.sleep(10)
-        async with cluster.schedule([{"at": at, "cut": ["node-2"]} for at in ("2s", "1m")]):
-            await asyncio.sleep(10)
-        async with cluster.impair("node-0", "node-1", delay="1ms") as delay:
-            await asyncio.sleep(10)
+        with missing("sent nothing"):
+            async with cluster.impair("node-0", "node-1", delay="1ms") as delay:
+                await asyncio.sleep(10)
         assert delay.packets == 0
         async with cluster.cut("probed", "bank") as fault:
             await asyncio.sleep(10)
@@ -285,24 +345,20 @@ def test_exec_probes_are_not_the_tests_traffic(command: str) -> None:
             assert not await fetch(cluster, "probed")
             assert fault.packets > 0
 
-    assert warnings_of(test) == []
+    run(test)
 
 
-def test_a_nodes_kubectl_and_a_timely_schedule_are_silent() -> None:
+def test_a_timely_schedule_passes() -> None:
     async def test(cluster: podwire.Cluster) -> None:
-        async with cluster.cut("node-0", "node-1"):
-            assert (await cluster.exec("node-0", "kubectl", "get", "nodes")).exit_code == 0
         async with cluster.schedule([{"at": "5s", "for": "5s", "cut": ["shop", "bank"]}]):
             assert await fetch(cluster)
             await asyncio.sleep(6)
             assert not await fetch(cluster)
-        async with cluster.schedule([{"at": "5s", "cut": ["shop", "bank"]}]):
-            await asyncio.sleep(1)
 
-    assert warnings_of(test) == []
+    run(test)
 
 
-def test_a_fault_behind_another_one_is_silent() -> None:
+def test_a_fault_behind_another_one_passes() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with cluster.cut("node-0", "node-1"), cluster.cut("shop", "bank") as behind:
             assert not await fetch(cluster)
@@ -312,11 +368,11 @@ def test_a_fault_behind_another_one_is_silent() -> None:
                 assert not await fetch(cluster, host=host)
             assert behind.packets == 0
 
-    assert warnings_of(test) == []
+    run(test)
 
 
 @pytest.mark.parametrize("network", ["gossip", "weave"])
-def test_a_detour_is_silent(network: str) -> None:
+def test_a_detour_passes(network: str) -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with cluster.cut("node-0", "node-1") as direct:
             await asyncio.sleep(100)
@@ -325,21 +381,21 @@ def test_a_detour_is_silent(network: str) -> None:
                 assert await fetch(cluster)
         assert (direct.packets, first_detour.packets) == (0, 0)
 
-    assert warnings_of(test, network=network, nodes=4) == []
+    run(test, network=network, nodes=4)
 
 
-def test_a_detour_around_a_router_is_silent() -> None:
+def test_a_detour_around_a_router_passes() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with cluster.cut("spine-0") as fault:
             await asyncio.sleep(300)
             assert await fetch(cluster)
         assert fault.packets == 0
 
-    assert warnings_of(test, network="calico", racks=2) == []
+    run(test, network="calico", racks=2)
 
 
 @pytest.mark.parametrize("side", ["node-2", "spare"])
-def test_a_failover_is_silent(side: str) -> None:
+def test_a_failover_passes(side: str) -> None:
     async def test(cluster: podwire.Cluster) -> None:
         spare = pod("spare", "node-2", app="bank")
         spare["spec"]["containers"][0]["readinessProbe"] = {"httpGet": {"port": 80}}
@@ -350,10 +406,10 @@ def test_a_failover_is_silent(side: str) -> None:
             assert await fetch(cluster)
         assert fault.packets == 0
 
-    assert warnings_of(test) == []
+    run(test)
 
 
-def test_drawn_faults_are_silent() -> None:
+def test_drawn_faults_pass() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with cluster.chaos(targets=["near"], faults=["cut"]) as chaos:
             for _ in range(60):
@@ -361,4 +417,4 @@ def test_drawn_faults_are_silent() -> None:
                 await asyncio.sleep(1)
         assert chaos.schedule
 
-    assert warnings_of(test) == []
+    run(test)

@@ -1,0 +1,218 @@
+"""Turns the flows in the nodes' tallies into the paths that the user's traffic took.
+
+Everything here is pure.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.faults import MACHINE, machine
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from podwire.cluster.faults.counts import Ledger
+    from podwire.emulator.host.control.fault_tallies import SentFlow
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.net.faults import LinkFault
+
+# The paths that a description names.
+MAX_PATHS: Final = 3
+_DNS_PORT: Final = 53
+_NODE_PORTS: Final = range(30000, 32768)
+
+
+class End(NamedTuple):
+    """One end of a flow; ``machine`` and the key of the ``pod`` are "" if there is none."""
+
+    address: str
+    machine: str
+    pod: str
+
+    def __str__(self) -> str:
+        return f"pod {self.pod} on {self.machine}" if self.pod else self.machine or self.address
+
+
+class Path(NamedTuple):
+    """A flow with its ends, and whether the fault's sides and direction fit each way."""
+
+    flow: SentFlow
+    client: End
+    server: End
+    forward: bool
+    backward: bool
+
+    @property
+    def is_dns(self) -> bool:
+        """Whether it is a DNS query."""
+        return self.flow["dialed_port"] == _DNS_PORT
+
+    @property
+    def is_translated(self) -> bool:
+        """Whether the client has dialed another address than the server's, such as a Service's."""
+        return self.flow["dialed"] != self.flow["server"]
+
+    @property
+    def is_to_node_port(self) -> bool:
+        """Whether a pod has called a NodePort, which another node may have passed on."""
+        is_to_node = bool(self.server.machine and not self.server.pod)
+        return bool(self.client.pod) and is_to_node and self.flow["dialed_port"] in _NODE_PORTS
+
+    @property
+    def is_opaque(self) -> bool:
+        """Whether its real server may be unknown, as behind a load balancer or a node's port."""
+        is_direct = self.flow["is_reply"] or self.flow["protocol"] == "ICMP"
+        return not (self.server.pod or self.is_translated or is_direct)
+
+    @property
+    def machines(self) -> tuple[str, str]:
+        """The machines of both ends."""
+        return self.client.machine, self.server.machine
+
+    def __str__(self) -> str:
+        flow, client = self.flow, str(self.client)
+        if flow["is_from_host"]:
+            client = f"the host, through its entrance on {self.client.machine}"
+        elif not self.client.pod and self.client.machine:
+            client += " itself"
+        port = f" port {flow['port']}" if flow["port"] else ""
+        via = f", addressed as {flow['dialed']} port {flow['dialed_port']}"
+        return f"{client} → {self.server} ({flow['protocol']}{port}{via * self.is_translated})"
+
+
+class Traffic:
+    """The user's traffic during a link fault or a watch."""
+
+    def __init__(self, fault: LinkFault, ledger: Ledger, status: ClusterStatus) -> None:
+        self.fault = fault
+        self._ledger = ledger
+        self._status = status
+        self._topology = Topology.from_json(status["topology"])
+        # The machines that the fault names.
+        self.named = {each.name for each in fault.targets if each.kind == MACHINE}
+        self.tallies = [tally for _, tally in ledger.tallies(fault)]
+        flows = [(name, flow) for name, tally in ledger.tallies(fault) for flow in tally["flows"]]
+        # The ledger lacks the pods that were deleted before it was read.
+        self._senders = {
+            flow["server" if flow["is_reply"] else "client"]: (name, flow["sender"])
+            for name, flow in flows
+            if flow["sender"]
+        }
+        # A probe's flow serves only to remove the replies that the server's node has reported.
+        self.paths = [
+            self._path(name, flow) for name, flow in _without_repeats(flows) if not flow["is_probe"]
+        ]
+
+    def _end(self, address: str) -> End:
+        if found := self._senders.get(address) or self._ledger.addresses.get(address):
+            return End(address, *found)
+        known = self._topology.by_address.get(parse_address(address))
+        return End(address, known.name if known and known.kind != "gateway" else "", "")
+
+    def _path(self, node: str, flow: SentFlow) -> Path:
+        client, server = self._end(flow["client"]), self._end(flow["server"])
+        if flow["is_from_host"]:
+            client = client._replace(machine=node)
+        if self.fault.involves_pods:
+            return Path(flow, client, server, flow["forward"], flow["backward"])
+        ends = machine(client.machine), machine(server.machine)
+        return Path(
+            flow, client, server, self.fault.affects(*ends), self.fault.affects(*ends[::-1])
+        )
+
+    def is_known(self, restarted: Collection[str] = ()) -> bool:
+        """Return whether all working machines but the ``restarted`` have reported all flows."""
+        latest = self._ledger.latest
+        reporting = {name for name in latest.reports if self._ledger.is_counting(name, self.fault)}
+        return (
+            latest.is_complete
+            and all(name in reporting or name in restarted for name in latest.reports)
+            and all(each["has_all_flows"] for each in self.tallies)
+        )
+
+    def lacks_backend(self, path: Path) -> bool:
+        """Return whether a flow to a Service has ended before its server was chosen."""
+        ranges = (self._status["service_cidr"], self._status.get("service_cidr6"))
+        address = ipaddress.ip_address(path.server.address)
+        return any(address in ipaddress.ip_network(each) for each in ranges if each)
+
+    def is_relayed(self, path: Path) -> bool:
+        """Return whether routing chooses a flow's links, among which the fault's may have been."""
+        ends = path.machines
+        if self.fault.involves_pods or ends[0] == ends[1]:
+            return False
+        if any(each.name in self.named for each in self._topology.of_kind("router")):
+            return True
+        return not self._topology.has_two_way_link(*ends) or self._ledger.separates(*ends)
+
+    @property
+    def main_paths(self) -> list[Path]:
+        """The paths without DNS queries, which only accompany the traffic that a test is about."""
+        return [each for each in self.paths if not each.is_dns] or self.paths
+
+    def describe(self) -> list[str]:
+        """Return the lines that say where the traffic went."""
+        texts = [*dict.fromkeys(map(str, self.main_paths))]
+        if not texts:
+            return ["The test's programs and commands sent nothing while it was active."]
+        lines = [
+            "The test's traffic took these paths:",
+            *(f"  {each}" for each in texts[:MAX_PATHS]),
+        ]
+        if len(texts) > MAX_PATHS:
+            lines.append(f"  and {counted(len(texts) - MAX_PATHS, 'more path')}")
+        return lines
+
+
+def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, SentFlow]]:
+    """Keep one view of each flow: the client's, after NAT, unless only the server has one."""
+    requests = [(name, flow) for name, flow in flows if not flow["is_reply"]]
+    translated = {_dialed(flow) for _, flow in requests if flow["dialed"] != flow["server"]}
+    requests = [
+        (name, flow)
+        for name, flow in requests
+        if flow["dialed"] != flow["server"] or _dialed(flow) not in translated
+    ]
+    servers = {(flow["server"], flow["port"]) for _, flow in requests}
+    replies = (each for each in flows if each[1]["is_reply"])
+    return requests + [
+        each for each in replies if (each[1]["server"], each[1]["port"]) not in servers
+    ]
+
+
+def _dialed(flow: SentFlow) -> tuple[str, str, int, bool]:
+    return flow["client"], flow["dialed"], flow["dialed_port"], flow["is_probe"]
+
+
+def link_remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:
+    """Yield the likely mistakes, the most specific first."""
+    for path in paths:
+        if (port := fault.impairment.port) and (path.forward or path.backward):
+            yield f"The fault applies only to port {port}: change port="
+        elif path.backward:
+            yield "The fault applies only in the other direction: swap its sides, or omit one_way="
+    pods = [end.pod.partition("/") for path in paths for end in (path.client, path.server)]
+    for target in fault.targets:
+        for namespace, _, name in pods:
+            if target.namespace not in ("", namespace) and name.startswith(target.name):
+                yield f"The fault's pods are in {target.namespace}: pass namespace={namespace!r}"
+    for path in paths:
+        if not fault.involves_pods and path.client.machine == path.server.machine:
+            yield f"That traffic stays on {path.client.machine}: name pods, or pass node="
+        elif path.flow["is_from_host"]:
+            yield (
+                "An address from url() or a NodePort on the host bypasses the client's pod: use "
+                "the Service's name in served code, and session(pod=…) in the test"
+            )
+        elif fault.involves_pods and fault.far and path.is_to_node_port:
+            yield (
+                "A NodePort masquerades its client, so a fault between pods does not recognize "
+                "that traffic: call the Service by its name, or name the nodes"
+            )
+        elif fault.involves_pods and path.client.pod.partition("/")[2].startswith("call-"):
+            yield "call() creates a pod for each call: pass pod= to use that of the fault"
