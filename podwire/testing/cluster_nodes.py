@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.user_warnings import deferred_warnings
 from podwire.testing.blocks import check_switches, check_text, python_remedies
 from podwire.testing.cluster_lifecycle import ClusterLifecycle
 
@@ -54,7 +55,7 @@ class ClusterNodes(ClusterLifecycle):
             (name,) = await add_nodes(
                 operator, status, [name], ip=ip, rack=rack, machine=machine, overcommit=overcommit
             )
-        self._journal.add(f"{name} was added")
+            self._journal.add(f"{name} was added")
         return name
 
     async def remove_node(self, name: str, *, force: bool = False) -> None:
@@ -62,7 +63,7 @@ class ClusterNodes(ClusterLifecycle):
 
         With ``force=True``, the pods stop with the node, without an eviction.  The node's pod
         addresses are released, and its files are deleted, except those of persistent volumes, which
-        cause a ``RuntimeWarning``.
+        cause a ``PodwireWarning``.
 
         The node's ``crash``, ``poweroff``, ``hang`` and ``slow`` are removed with it.  Faults of
         its links and programs last until their blocks exit.  ``chaos()`` keeps its initial targets,
@@ -82,13 +83,13 @@ class ClusterNodes(ClusterLifecycle):
                 name = found["name"]
                 self._removed_nodes |= {name, self._machines.node_name(name)}
             await remove_nodes(self._machines.operator(), status, [name], force=force)
-        self._journal.add(f"{name} was removed")
+            self._journal.add(f"{name} was removed")
 
     @contextlib.asynccontextmanager
     async def _changing_nodes(self) -> AsyncGenerator[ClusterStatus]:
         """Provide the current status, and update ``nodes`` afterwards, even after a failure."""
         try:
-            with python_remedies():
+            with deferred_warnings(), python_remedies():
                 yield await self._machines.status()
         finally:
             with contextlib.suppress(PodwireError, OSError):

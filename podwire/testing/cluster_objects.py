@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, overload
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
+from podwire.emulator.base.user_warnings import deferred_warnings
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.testing.advice import advised, explain_state, state_of_service
@@ -44,12 +45,13 @@ class ClusterObjects(ClusterLifecycle):
         ``manifest`` is the path of a file or directory, a YAML or JSON string (multi-line, or
         starting with ``{``), a mapping, or an iterable of mappings.  Objects without a namespace
         are created in ``namespace``.  Text is read as by kubectl; a key with two different values
-        causes a ``RuntimeWarning``.  Each warning of the API server is shown as a ``UserWarning``.
+        causes a ``PodwireWarning``, as does each warning of the API server.
 
         Raises ``UsageError`` for an unreadable manifest or an unknown kind, and ``ApiError`` if the
         API server rejects an object, for example because of an unknown field.
         """
-        return await self._api.apply(read_manifest(manifest), namespace)
+        with deferred_warnings():
+            return await self._api.apply(read_manifest(manifest), namespace)
 
     async def get(self, name: str, *, namespace: str = "default") -> Object:
         """Return an object as a dictionary.
@@ -78,8 +80,9 @@ class ClusterObjects(ClusterLifecycle):
         """
         resource, namespace, name = await self._resolve(name, namespace)
         client = self._api.client
-        async with advised(self._api, namespace):
-            await client.delete(resource, namespace, name, propagation_policy="Background")
+        with deferred_warnings():
+            async with advised(self._api, namespace):
+                await client.delete(resource, namespace, name, propagation_policy="Background")
 
     @overload
     async def wait(  # type: ignore[overload-overlap]  # "delete" is a str too

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.user_warnings import issue_warning
+from podwire.emulator.base.user_warnings import defer_warning
+from podwire.testing.instances.instance import outside_pods
 from podwire.testing.objects import Objects
 
 if TYPE_CHECKING:
@@ -15,9 +16,8 @@ if TYPE_CHECKING:
     from podwire.testing.serving.host_access import Forwarder
 
 
-def show_api_warning(path: str, text: str) -> None:
-    """Show a warning of the API server."""
-    issue_warning(f"{path}: {text}")
+def _defer_api_warning(path: str, text: str) -> None:
+    defer_warning(f"{path}: {text}")
 
 
 class Connection:
@@ -30,13 +30,15 @@ class Connection:
     def __init__(self, loop: asyncio.AbstractEventLoop, client: RestClient) -> None:
         self.loop = loop
         self._client = client
-        client.on_warning = show_api_warning
+        client.on_warning = _defer_api_warning
         self.objects = Objects(self._client)
         # Servers that end with the loop, too, by the address that they lead to.
         self.servers: dict[tuple[str, int], Forwarder] = {}
         self._closing = self._close_at_end()
         # Without a first step the loop would not know of it.
-        self._first = loop.create_task(anext(self._closing), name="connection")
+        self._first = loop.create_task(
+            anext(self._closing), name="connection", context=outside_pods()
+        )
 
     async def _close_at_end(self) -> AsyncGenerator[None]:
         try:

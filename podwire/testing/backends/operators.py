@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.cluster.client.operator import Operator
-from podwire.emulator.base.user_warnings import issue_warning
+from podwire.emulator.base.user_warnings import defer_warning
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -39,7 +39,7 @@ class PythonOperator(Operator):
 
     def warn(self, text: str) -> None:
         """See ``Operator``."""
-        issue_warning(text)
+        defer_warning(text)
 
 
 class VirtualOperator(PythonOperator):
