@@ -25,8 +25,8 @@ _DEFERRED: Final[ContextVar[list[str] | None]] = ContextVar("deferred_warnings",
 class PodwireWarning(RuntimeWarning, UserWarning):
     """The category of all warnings of Podwire.
 
-    Python's warning filters apply, so ``-W error`` raises them, and
-    ``-W default::podwire.PodwireWarning`` after it only shows them.
+    Python's warning filters apply, so ``-W error`` raises them.  With pytest,
+    ``-W default::podwire.PodwireWarning`` after that only shows them.
     """
 
 

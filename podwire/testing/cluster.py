@@ -143,12 +143,9 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
 
         The cluster keeps running when the block exits.  Only the objects and faults that were
         created through this object or its ``kubeconfig`` are removed, and its changes to other
-        objects are undone.  If the process is killed, the next ``attach`` does that.  Whatever
-        cannot be removed causes a ``PodwireWarning``.  ``add_node`` and ``remove_node`` are not
-        undone.
-
-        During the block, a ``KUBECONFIG`` that has this cluster leads to a proxy, so that the
-        test's own kubectl or Helm is not taken for yours.
+        objects are undone.  If the process is killed, the next ``attach`` does that.  Detaching
+        raises ``PodwireError`` if something cannot be removed.  ``add_node`` and ``remove_node``
+        are not undone.
 
         Entering the block raises ``UsageError`` if the cluster is not running, or in virtual time.
         """

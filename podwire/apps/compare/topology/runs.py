@@ -19,6 +19,7 @@ from podwire.apps.compare.virtual import simulate_cluster
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.log_lines import LogLines
 from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.base.user_warnings import PodwireWarning
 from podwire.emulator.net.graphs.file_format import format_topology
 
 if TYPE_CHECKING:
@@ -99,7 +100,7 @@ class _Measurement:
 
         with warnings.catch_warnings():
             # The command has warned once; each cluster would do so again.
-            warnings.filterwarnings("ignore", "topology: ", RuntimeWarning)
+            warnings.filterwarnings("ignore", "topology: ", PodwireWarning)
             return simulate_cluster(
                 self._variant, self._layout, self._job.seed, measure, self._on_log
             )
