@@ -9,5 +9,5 @@ that connects to a pod for the API server, also for the real one (``upstream/egr
 ``journal`` records each user's write as the object before and after it: in the write pipeline, from
 the real API server's blocking audit webhook, or from a signature in calicoctl's etcd transactions.
 Readers derive differences and undos (``emulator/kube/changes/``), so a write only pays for
-encoding.
+encoding.  ``registry/runs.py`` also records the writes of attached tests, for their cleanup.
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.agents.apiserver.authentication.authenticator import ANONYMOUS, user_object
@@ -33,7 +34,7 @@ from podwire.emulator.kube.apimachinery.status import (
     no_such_path,
     unavailable,
 )
-from podwire.emulator.kube.changes.protocol import JOURNAL_PATH
+from podwire.emulator.kube.changes.protocol import JOURNAL_PATH, RUNS_PATH, groups_of_runs
 from podwire.emulator.kube.client.batches import BATCH_PATH
 from podwire.emulator.kube.client.heartbeats import PROTOCOL as HEARTBEATS
 
@@ -167,10 +168,13 @@ class ApiServer:
                 _require_public(request)
             if request.path == BATCH_PATH:
                 return await serve_batch(request, functools.partial(self.handle, user=user))
+            sender = user
             if self._gate is not None:
                 user = await self._gate.admit(request, user)
             else:
                 user = _impersonated(request, user)
+            if "Impersonate-User" in request.headers:  # the write is still the run's
+                user = replace(user, groups=(*user.groups, *groups_of_runs(sender.groups)))
             if request.headers.get("Upgrade") == HEARTBEATS:
                 await self.heartbeats.serve(request)
             if request.path == HUB_PATH:
@@ -275,6 +279,10 @@ class ApiServer:
                 return await live_map.serve(request, self._map_frames, reads_all=reads_all)
             case _ if request.path == JOURNAL_PATH and self._serve_journal is not None:
                 return await self._serve_journal(request, user)
+            case _ if request.path == RUNS_PATH:
+                from podwire.agents.apiserver.handlers.runs import serve_runs
+
+                return await serve_runs(request, user, self._rest.objects.runs)
             case ["api", version, *rest]:
                 return await self._resource(request, user, "", version, rest)
             case ["apis", group, version, *rest]:

@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.cluster.state.contents import KUBECTL_CACHE, client_kubeconfigs
+from podwire.cluster.state.contents import KUBECTL_CACHE
 from podwire.emulator.base.commands import CLUSTER_VARIABLE
 
 if TYPE_CHECKING:
@@ -47,9 +46,8 @@ def client_environment(status: ClusterStatus, environ: Mapping[str, str]) -> dic
     ``NO_PROXY`` are extended.
     """
     etcd = status["etcd"]
-    kubeconfigs = client_kubeconfigs(Path(status["directory"]), status["kubeconfig"], environ)
     variables = {
-        "KUBECONFIG": os.pathsep.join(kubeconfigs),
+        "KUBECONFIG": status["kubeconfig"],
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": ",".join(etcd["endpoints"]),
         CLUSTER_VARIABLE: status["name"],

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from typing import TYPE_CHECKING, Final
 
@@ -10,7 +9,6 @@ import yaml
 
 from podwire.cli.running_cluster import add_name_option
 from podwire.cluster.client.status import directory_of
-from podwire.cluster.state.contents import client_kubeconfigs
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
@@ -37,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
     if args.server is not None and not args.raw:
         raise UsageError("--server requires --raw; the kubeconfig file is never changed")
     if not args.raw:
-        print(client_kubeconfigs(path.parent, str(path), os.environ)[-1])
+        print(path)
         return 0
     if args.server is not None and not _URL.fullmatch(args.server):
         raise UsageError(f"--server must have the form https://HOST:PORT, got {args.server!r}")

@@ -15,7 +15,7 @@ from podwire.cli.env import client_environment
 from podwire.cli.running_cluster import add_name_option, run_async
 from podwire.cluster.client.kubectl_lookup import find_kubectl
 from podwire.cluster.client.status import check_api_server, fetch_status, lost_machines
-from podwire.cluster.state.contents import ATTACHED, ATTACHED_RUN
+from podwire.cluster.state.contents import ATTACHED, ATTACHED_CLIENT
 from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.supervisor_messages import describe_outage
@@ -135,8 +135,8 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
     _warn_about_other_cluster(name, Path(status["kubeconfig"]), is_named=args.is_named)
     variables = client_environment(status, os.environ)
     # An attached test's ``cluster.kubeconfig`` selects the same cluster, and records its objects.
-    run = Path(os.environ.get("KUBECONFIG", "")).parent
-    if run.parent == Path(status["directory"], ATTACHED) and run.name.startswith(ATTACHED_RUN):
+    file = Path(os.environ.get("KUBECONFIG", ""))
+    if file.parent == Path(status["directory"], ATTACHED) and file.name.startswith(ATTACHED_CLIENT):
         del variables["KUBECONFIG"]
     return variables
 

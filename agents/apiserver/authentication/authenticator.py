@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -10,6 +11,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.emulator.base.text import base64url
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.status import bad_request, unauthorized
+from podwire.emulator.kube.changes.protocol import RUN_SEPARATOR, RUNS_GROUP
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 ANONYMOUS: Final = UserInfo("system:anonymous", ("system:unauthenticated",))
 _AUTHENTICATED: Final = "system:authenticated"
 _WS_TOKEN: Final = "base64url.bearer.authorization.k8s.io."
+_RUN: Final = re.compile(rb"[0-9a-f]{8}-[0-9]{1,9}")
 
 
 class Authenticator:
@@ -49,16 +52,22 @@ class Authenticator:
         """Return the user, ANONYMOUS without credentials; StatusError 401 for invalid ones."""
         token = self._token(request)
         if token is not None:
-            user = self._user_of(token)
+            user = self.user_of(token)
             if user is None:
                 raise unauthorized()
             return user
         return _certificate_user(request) or ANONYMOUS
 
-    def _user_of(self, token: bytes) -> UserInfo | None:
+    def user_of(self, token: bytes) -> UserInfo | None:
+        """Return the user of a token, or None.  A listed token may name an attached test's run."""
+        listed, separator, run = token.partition(RUN_SEPARATOR.encode())
         for known, user in self._tokens.items():
-            if hmac.compare_digest(known, token):
+            if not hmac.compare_digest(known, listed):
+                continue
+            if not separator:
                 return user
+            groups = (*user.groups, RUNS_GROUP, f"{RUNS_GROUP}:{run.decode(errors='replace')}")
+            return replace(user, groups=groups) if _RUN.fullmatch(run) else None
         account = None if self._accounts is None else self._accounts.user(token)
         if account is None:
             return None
@@ -69,7 +78,7 @@ class Authenticator:
         text = dig(obj, "spec", "token")
         if not text:
             raise bad_request("token is required for TokenReview in authentication")
-        user = self._user_of(str(text).encode())
+        user = self.user_of(str(text).encode())
         if user is None:
             return {"user": {}, "error": "[invalid bearer token, unknown token]"}
         status: Object = {"authenticated": True, "user": user_object(user)}

@@ -23,6 +23,7 @@ from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_o
 from podwire.emulator.kube.apimachinery.objects import Object, apart, dig, dump_json, name_of
 from podwire.emulator.kube.apimachinery.patch import serverside
 from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.changes.protocol import run_of
 from podwire.emulator.kube.client.rest import EVENT_BATCH
 from podwire.emulator.kube.fields.gaps import find_gaps
 
@@ -175,7 +176,9 @@ class Rest:
             return await create_events(self.objects, call)
         form = self.form(call)
         obj, warnings = await self.read_object(call)
-        out, advice = await self._create(call, obj, "CreateOptions", call.field_manager)
+        # A run's cleanup must see who else writes to its objects.
+        manager = call.field_manager or (call.user_agent if run_of(call.user.groups) else "")
+        out, advice = await self._create(call, obj, "CreateOptions", manager)
         return await self._respond(call, form, out, [*warnings, *advice], status=201)
 
     async def _create(

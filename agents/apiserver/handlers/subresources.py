@@ -223,7 +223,7 @@ async def eviction(rest: Rest, call: Call) -> web.StreamResponse:
     dry = bodies.dry_run(call.query) or options.dry_run
     request_info = await rest.admit_subresource(call, "CREATE", wanted)
     # The deletion that follows is a separate request.
-    request_info = None if request_info is None else request_info._replace(subresource="")
+    request_info = (request_info or call.request_info("DeleteOptions"))._replace(subresource="")
     await evict(
         rest.objects, call.namespace, call.name, options._replace(dry_run=dry), request_info
     )

@@ -16,7 +16,7 @@ from podwire.agents.apiserver.definitions import with_types
 from podwire.agents.apiserver.registry import conversion
 from podwire.agents.apiserver.registry.hooks import HookTable
 from podwire.agents.apiserver.registry.quotas import NamespaceLimits
-from podwire.agents.apiserver.registry.recorder import Recorder
+from podwire.agents.apiserver.registry.recorder import Recorder, as_recorded, as_stored
 from podwire.agents.apiserver.registry.supplied import SuppliedObjects, is_managed_by_user
 from podwire.agents.apiserver.registry.writer import Writer
 from podwire.agents.apiserver.storage.lister import Lister
@@ -40,6 +40,7 @@ from podwire.emulator.kube.apimachinery.objects import (
 )
 from podwire.emulator.kube.apimachinery.patch import serverside
 from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.changes.protocol import run_of
 
 if TYPE_CHECKING:
     import random
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.control import AdmissionControl
     from podwire.agents.apiserver.config import Admission
     from podwire.agents.apiserver.protocol.call import Call, RequestInfo
+    from podwire.agents.apiserver.registry.runs import Runs
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.kube.apimachinery.resources import ResourceType
@@ -83,6 +85,41 @@ class Objects(Lister):
         # Webhooks, policies and Pod Security Standards; None disables them.
         self.admission: AdmissionControl | None = None
         self.supplied = SuppliedObjects()
+
+    @functools.cached_property
+    def runs(self) -> Runs:
+        """What attached tests have written."""
+        from podwire.agents.apiserver.registry.runs import Runs
+
+        return Runs(self.store, self.now)
+
+    async def _record(
+        self,
+        request: RequestInfo | Call | None,
+        resource: ResourceType,
+        old: Object | None,
+        new: Object,
+    ) -> None:
+        """Record a write in the journal, and for the run that has sent it."""
+        if request is None:
+            return
+        if new is not old:
+            self.recorder.written(request.actor, resource, old, new)
+        if run := run_of(request.user.groups):
+            before = None if old is None else as_recorded(resource, old)
+            await self.runs.written(run, resource.plural, before, as_recorded(resource, new))
+
+    async def _in_namespace(self, namespace: str) -> list[Object]:
+        """Return the objects in a namespace, or all for "", except events."""
+        await self.cache.fresh()
+        start = f"{namespace}/" if namespace else ""
+        return [
+            entry.obj
+            for directory in self.cache.directories()
+            if directory != "events"
+            for key, entry in self.cache.bucket(directory).entries.items()
+            if key.startswith(start) and {"apiVersion", "kind"} <= entry.obj.keys()
+        ]
 
     def peek_supplied(self, resource: ResourceType, namespace: str, name: str) -> Object | None:
         """Return the cached object of this name if it gives way to a user's."""
@@ -166,7 +203,8 @@ class Objects(Lister):
             created = await self.writer.create(
                 resource, namespace, obj, dry_run=dry_run, size=size, request_info=request_info
             )
-        self.recorder.written(_actor(request_info, dry_run=dry_run), resource, None, created)
+        if not dry_run:
+            await self._record(request_info, resource, None, created)
         return created
 
     async def _replace_supplied(
@@ -200,7 +238,8 @@ class Objects(Lister):
                     resource, namespace, new, old, dry_run=dry_run, size=size
                 )
                 if out is not None:
-                    self.recorder.written(_actor(request_info, dry_run=dry_run), resource, old, out)
+                    if not dry_run:
+                        await self._record(request_info, resource, old, out)
                     return out
             await self.cache.fresh()
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
@@ -261,6 +300,7 @@ class Objects(Lister):
             self.hooks.of(resource).validate(new, old)
             return new
 
+        recorded = None if dry_run or subresource else request_info or call
         for _ in range(PATCH_RETRIES if retry else 1):
             entry = await self.entry(resource, namespace, name)
             old = await conversion.seen(resource, entry.obj)
@@ -277,6 +317,7 @@ class Objects(Lister):
             else:
                 new = await write(functools.partial(prepare, old))
             if new is None:
+                await self._record(recorded, resource, old, old)  # a run now relies on it
                 return old
             if finished(resource, new) and not finished(resource, old):
                 if dry_run or await self.writer.remove(resource, namespace, old):
@@ -293,9 +334,7 @@ class Objects(Lister):
                     request_info=request_info,
                 )
             if out is not None:
-                if not subresource:
-                    actor = _actor(request_info or call, dry_run=dry_run)
-                    self.recorder.written(actor, resource, old, out)
+                await self._record(recorded, resource, old, out)
                 return out
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
@@ -335,6 +374,11 @@ class Objects(Lister):
             await control.validate(request)
         for _ in range(PATCH_RETRIES):
             old = await self.current(resource, namespace, name)
+            if request_info is not None and (run := run_of(request_info.user.groups)):
+                await self.runs.check_deletion(
+                    *(run, resource.plural, as_stored(resource, old), self._in_namespace),
+                    orphans=options.policy == "Orphan",
+                )
             plan = plan_delete(resource, old, options, self.now())
             if plan.remove and not options.dry_run:
                 terminating = await self.hooks.of(resource).before_remove(old)
@@ -354,8 +398,3 @@ class Objects(Lister):
                 self.recorder.deleted(request_info, resource, old)
                 return out, False
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
-
-
-def _actor(request: RequestInfo | Call | None, *, dry_run: bool) -> str:
-    """Return the user under whose name the journal records a write; "" if it does not."""
-    return "" if request is None or dry_run else request.actor

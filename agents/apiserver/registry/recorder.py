@@ -51,8 +51,8 @@ class Recorder:
     def written(self, actor: str, resource: ResourceType, old: Object | None, new: Object) -> None:
         """Record a creation or an update; without an ``actor``, it is not a user's."""
         if actor:
-            before = None if old is None else _as_recorded(resource, old)
-            self._add(actor, resource, before, _as_recorded(resource, new))
+            before = None if old is None else as_recorded(resource, old)
+            self._add(actor, resource, before, as_recorded(resource, new))
 
     def deleted(
         self, request_info: RequestInfo | None, resource: ResourceType, stored: Object
@@ -61,7 +61,7 @@ class Recorder:
         if "deletionTimestamp" in stored["metadata"]:
             return
         if actor := self._deleter(request_info, stored):
-            self._add(actor, resource, _as_stored(resource, stored), None)
+            self._add(actor, resource, as_stored(resource, stored), None)
 
     def _deleter(self, request_info: RequestInfo | None, obj: Object) -> str:
         # The server itself deletes what belongs to a deleted definition or Service.
@@ -83,7 +83,7 @@ class Recorder:
             self.journal.add(entry)
 
 
-def _as_recorded(resource: ResourceType, obj: Object) -> Object:
+def as_recorded(resource: ResourceType, obj: Object) -> Object:
     """Return a built-in kind in its current version, and a custom resource as it was sent."""
     if resource.schema:
         return {**to_storage(resource, obj), "kind": resource.kind}
@@ -93,8 +93,8 @@ def _as_recorded(resource: ResourceType, obj: Object) -> Object:
     return {**obj, "apiVersion": resource.group_version, "kind": resource.kind}
 
 
-def _as_stored(resource: ResourceType, stored: Object) -> Object:
+def as_stored(resource: ResourceType, stored: Object) -> Object:
     """Return a stored object in a version that is served, without calling a webhook."""
     if resource.schema or resource.prepare is not None:
         return stored
-    return _as_recorded(resource.original, stored)
+    return as_recorded(resource.original, stored)

@@ -351,6 +351,10 @@ class Cache:
                 return root.decode() + plural, rest
         return _registry_split(key)
 
+    def directories(self) -> list[str]:
+        """Return the directories that have a bucket."""
+        return [*self._buckets]
+
     def bucket(self, directory: str) -> Bucket:
         """The bucket of a directory, made when first asked for."""
         found = self._buckets.get(directory)

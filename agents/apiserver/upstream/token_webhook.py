@@ -1,6 +1,6 @@
-"""Tells the real API server whose token a node's program has sent.
+"""Tells the real API server whose token a node's program or an attached test has sent.
 
-These tokens are signed instead of listed (``rbac/component_tokens.py``), because nodes come and go.
+Nodes and tests come and go, so their tokens are not listed (see ``rbac/component_tokens.py``).
 The server needs no credentials of its own client: it only confirms a token that the caller already
 has, as the API server does.
 """
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from podwire.agents.apiserver.authentication.authenticator import user_object
+from podwire.agents.apiserver.authentication.authenticator import Authenticator, user_object
 from podwire.agents.apiserver.daemon import tls_context
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
 from podwire.emulator.kube.apimachinery.objects import dig
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def review(request: Object, tokens: ComponentTokens) -> Object:
+def review(request: Object, tokens: Authenticator) -> Object:
     """Return the response to a TokenReview."""
     token = dig(request, "spec", "token")
-    user = tokens.user(token.encode(errors="replace")) if isinstance(token, str) else None
+    user = tokens.user_of(token.encode(errors="replace")) if isinstance(token, str) else None
     status: Object = {"authenticated": user is not None}
     if user is not None:
         status["user"] = user_object(user)
@@ -37,7 +37,7 @@ def review(request: Object, tokens: ComponentTokens) -> Object:
 
 async def run_token_webhook(config: ApiServerConfig, listener: socket.socket) -> None:
     """Serve until cancelled, with the API server's own certificate."""
-    tokens = ComponentTokens(config.component_key, None)
+    tokens = Authenticator(config.tokens, ComponentTokens(config.component_key, None))
 
     async def handle(request: web.BaseRequest) -> web.Response:
         try:

@@ -184,7 +184,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     if has_attached_runs(Path(status["directory"])):
         from podwire.testing.attached.leftovers import describe_leftovers
 
-        status["leftovers"] = describe_leftovers(status)
+        status["leftovers"] = await describe_leftovers(status)
     active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
     for value, each in zip(status["cuts"], active, strict=True):

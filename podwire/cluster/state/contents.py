@@ -13,7 +13,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.oci.node_images import NODE_IMAGES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from pathlib import Path
 
 PKI: Final = "pki"
@@ -28,14 +27,12 @@ DISPOSABLE: Final = "disposable"
 SWITCHES: Final = "switches"
 # The addresses of separately started components.
 ADDRESSES: Final = "addresses"
-# What tests with ``Cluster.attach`` have changed, until it is undone.
+# The faults of tests with ``Cluster.attach``, until they are healed.
 ATTACHED: Final = "attached"
 # How the name of each test's directory in there begins.
 ATTACHED_RUN: Final = "run-"
-# The same for the directory of a test process's children; the rest of the name is a token.
-ATTACHED_CHILDREN: Final = "children-"
-# Has the tokens of the attached processes among a process's ancestors, the nearest first.
-ATTACHED_VARIABLE: Final = "PODWIRE_ATTACHED"
+# The same for its kubeconfig.
+ATTACHED_CLIENT: Final = "kubeconfig-"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"
 # The machines of a cluster with ``--listen``, and their nodes.
@@ -113,25 +110,6 @@ def _has_files(path: Path) -> bool:
 def has_attached_runs(directory: Path) -> bool:
     """Return whether a test is attached to the cluster, or has left something in it."""
     return any((directory / ATTACHED).glob(f"{ATTACHED_RUN}*"))
-
-
-def children_kubeconfig(attached: Path, token: str, *, is_complete: bool) -> Path:
-    """Return the file that overrides the cluster's kubeconfig for a test's child processes."""
-    name = "cluster.kubeconfig" if is_complete else "partial.kubeconfig"
-    return attached / f"{ATTACHED_CHILDREN}{token}" / name
-
-
-def client_kubeconfigs(directory: Path, own: str, environ: Mapping[str, str]) -> list[str]:
-    """Return the files with which a process reaches a cluster; the last one also works alone.
-
-    That is the cluster's ``own`` kubeconfig, except in the child processes of an attached test.
-    """
-    for token in environ.get(ATTACHED_VARIABLE, "").split():
-        for is_complete in (False, True):
-            path = children_kubeconfig(directory / ATTACHED, token, is_complete=is_complete)
-            if os.path.isfile(path) and not path.is_symlink():
-                return [str(path)] if is_complete else [str(path), own]
-    return [own]
 
 
 def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:

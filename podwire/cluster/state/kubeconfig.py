@@ -21,14 +21,14 @@ def render_kubeconfig(
     *,
     cluster: str,
     server: str,
-    ca: Path,
+    ca: Path | bytes,
     client: CertificateFiles | None = None,
     token: str | None = None,
 ) -> str:
     """Return the YAML of a kubeconfig with embedded certificates."""
 
-    def embed(path: Path) -> str:
-        return base64.b64encode(path.read_bytes()).decode()
+    def embed(pem: Path | bytes) -> str:
+        return base64.b64encode(pem if isinstance(pem, bytes) else pem.read_bytes()).decode()
 
     user = {}
     if client is not None:

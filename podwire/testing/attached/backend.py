@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextlib
 import functools
+import os
+import shlex
 import sys
 import time
 from concurrent.futures import Future
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,36 +24,43 @@ from podwire.cluster.client.status import (
 )
 from podwire.cluster.client.topology import events_of, with_all_faults
 from podwire.cluster.spec.names import CONTROL_SUFFIX, check_cluster_name
-from podwire.cluster.state.contents import ATTACHED
+from podwire.cluster.state.contents import ATTACHED, ATTACHED_CLIENT
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.home import home
+from podwire.cluster.state.kubeconfig import render_kubeconfig
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.descriptors import LOCK_SH
+from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.base.waits import shielded
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.changes.ownership import is_replaceable, owners_of, with_derived
+from podwire.emulator.kube.changes.protocol import RUN_SEPARATOR, RUN_VARIABLE
+from podwire.emulator.kube.changes.run_client import read_records
 from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.listing import list_everything
+from podwire.emulator.kube.client.meta import uid_of
 from podwire.emulator.kube.client.resource import SERVICES
-from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.kube.client.rest import PATCH_TYPES, RestClient
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.topology import Topology
-from podwire.testing.attached.children import exclude_children, include_children
-from podwire.testing.attached.cleanup import Outcome, clean_up
+from podwire.testing.attached.ended_runs import EndedRuns, Outcome
 from podwire.testing.attached.entries import KernelSetting
 from podwire.testing.attached.faults import RecordingInjector
 from podwire.testing.attached.ledger import Ledger, exclusive_turn
-from podwire.testing.attached.proxy import Proxy
-from podwire.testing.attached.reading import read
-from podwire.testing.attached.recorder import Recorder, RecordingClient
+from podwire.testing.backends.cluster_client import ClusterClient
 from podwire.testing.backends.machines import not_running
 from podwire.testing.backends.processes import RealTime, run_blocking
 from podwire.testing.instances.instance import outside_pods
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RawResponse
     from podwire.emulator.net.events import Event
     from podwire.testing.observed import Completed
 
@@ -72,6 +83,26 @@ async def attachable_status(name: str) -> ClusterStatus:
     return await fetch_status(name)
 
 
+class _RunClient(ClusterClient):
+    """Applies nothing during another run's cleanup, which may be about to delete that object."""
+
+    def __init__(self, config: KubeConfig, ledgers: Path) -> None:
+        super().__init__(config, user_agent="podwire-test")
+        self._ledgers = ledgers
+
+    async def _once(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, str] | None,
+        data: bytes | None,
+        headers: Mapping[str, str] | None,
+    ) -> RawResponse:
+        applies = PATCH_TYPES["apply"] in (headers or {}).values()
+        async with exclusive_turn(self._ledgers, LOCK_SH) if applies else contextlib.nullcontext():
+            return await super()._once(method, path, params, data, headers)
+
+
 class Attached(RealTime):
     """The processes of a running cluster: ``start`` attaches to them, and ``stop`` detaches."""
 
@@ -80,7 +111,6 @@ class Attached(RealTime):
         self._directory = ClusterDirectory(name)
         self._ledgers = self._directory.path / ATTACHED
         self._own: Ledger | None = None
-        self._proxy: Proxy | None = None
         # The control sockets that last caused a refresh of the status, and its monotonic time.
         self._refreshed: tuple[set[str], float] = (set(), 0)
 
@@ -100,16 +130,14 @@ class Attached(RealTime):
         # The user may have selected another context in the file.
         self._config = KubeConfig.from_file(status["kubeconfig"], self._name)
         async with exclusive_turn(self._ledgers):
-            self._report(await clean_up(self._name, self._config, self._ledgers))
+            outcome = await EndedRuns(self._ledgers).clean_up(self._name, self._config)
+            # What earlier runs have left is no failure of this one.
+            for problem in outcome.problems:
+                print(printable(f"cluster {self._name!r}: {problem}"), file=sys.stderr)
+            self._report(outcome)
             status = await fetch_status(self._name)
             self.has_dns = await self._finds_dns(status)
-            ledger, own = Ledger.begin(self._ledgers), Path(status["kubeconfig"])
-            try:
-                outside_pods().run(include_children, self._name, self._config, own, ledger)
-            except BaseException:
-                ledger.end()
-                raise
-            self._own, self._initial = ledger, status
+            self._own, self._initial = Ledger.begin(self._ledgers), status
         self.run_id = self._own.run
         self._detached: Future[None] = Future()
         self._detached.set_running_or_notify_cancel()  # a reader of events cannot cancel it
@@ -119,7 +147,8 @@ class Attached(RealTime):
         with contextlib.suppress(PodwireError, OSError):
             check_api_server(status)
             async with asyncio.timeout(API_TIMEOUT_S), RestClient(self._config) as client:
-                return bool(await read(client, SERVICES.path("kube-system"), "kube-dns"))
+                services = (await client.list(SERVICES, "kube-system")).items
+                return "kube-dns" in map(name_of, services)
         return True
 
     async def stop(self) -> None:
@@ -139,22 +168,24 @@ class Attached(RealTime):
 
     def stop_now(self) -> None:
         """See ``RealTime``."""
-        ledger, proxy = self._own, self._proxy
-        self._own = self._proxy = self._initial = None
-        if proxy is not None:
-            proxy.close()
-        if ledger is not None:
-            outside_pods().run(exclude_children, ledger)
-            self._detached.set_result(None)
-            self._report(run_blocking(self._clean_up(ledger)))
+        ledger, self._own, self._initial = self._own, None, None
+        if ledger is None:
+            return
+        self._detached.set_result(None)
+        outcome = run_blocking(self._clean_up(ledger))
+        try:
+            self._report(outcome)
+        finally:
+            if outcome.problems:
+                problems = abridged(outcome.problems, MAX_NAMED)
+                raise PodwireError(f"cluster {self._name!r}: {problems}")
 
     async def _clean_up(self, ledger: Ledger) -> Outcome:
         try:
             if not self._ledgers.exists():  # the user has removed the cluster
                 return Outcome()
-            ledger.note_detached()
             async with exclusive_turn(self._ledgers):
-                outcome = await clean_up(self._name, self._config, self._ledgers, ledger)
+                outcome = await EndedRuns(self._ledgers, ledger).clean_up(self._name, self._config)
                 ledger.end()  # before the turn of a run that shares an entry
                 return outcome
         except (PodwireError, OSError) as error:
@@ -167,14 +198,12 @@ class Attached(RealTime):
         for name in outcome.removed:
             text = f"cluster {self._name!r}: removed {name}, which an earlier attached test left"
             print(printable(text), file=sys.stderr)
-        for name, doubt in outcome.doubted.items():
-            text = f"cluster {self._name!r}: removed the test's {name}, although {doubt}"
-            print(printable(text), file=sys.stderr)
-        problems = outcome.problems
-        for problem in problems[:MAX_NAMED]:
-            issue_warning(f"cluster {self._name!r}: {problem}")
-        if rest := problems[MAX_NAMED:]:
-            issue_warning(f"cluster {self._name!r}: {len(rest)} more remain")
+        if outcome.kept:
+            issue_warning(
+                f"cluster {self._name!r}: did not remove {abridged(outcome.kept, MAX_NAMED)}; that "
+                "now counts as yours.  To have the test's kubectl or helm undone too, pass it "
+                "--kubeconfig with cluster.kubeconfig"
+            )
 
     async def status(self) -> ClusterStatus:
         """See ``Machines``."""
@@ -205,29 +234,26 @@ class Attached(RealTime):
             if node["ready"] and "lost" not in node and node["name"] not in stalled
         ]
 
-    def _running_proxy(self) -> Proxy:
-        if self._proxy is None:
-            path, recorder = self._ledger.path, functools.partial(Recorder, self._ledger)
-            self._proxy = outside_pods().run(Proxy, self._name, self._config, path, recorder)
-        return self._proxy
+    @property
+    def _token(self) -> str:
+        return f"{self._config.token}{RUN_SEPARATOR}{self._ledger.run}"
 
     @property
     def kubeconfig(self) -> Path:
-        """See ``Machines``."""
-        if self._own is None:
-            raise not_running()
-        return self._running_proxy().kubeconfig
+        """See ``Machines``.  The file and its token outlast the run, as a client's cache does."""
+        path = self._ledgers / f"{ATTACHED_CLIENT}{self._ledger.run}"
+        if not os.path.exists(path):
+            server, ca = self._config.server, self._config.ca_pem.encode()
+            text = render_kubeconfig(cluster=self._name, server=server, ca=ca, token=self._token)
+            outside_pods().run(replace_file, path, text.encode())
+            outside_pods().run(atexit.register, path.unlink, missing_ok=True)
+        return path
 
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:
         """See ``Machines``."""
-        if not any("kubectl" in word for word in argv):
-            return await super().run_on_node(node, argv, stdin)
-        from podwire.testing.attached.node_kubectl import through_proxy
-
-        await self.check_working(node)
-        control = self.machine(node)["control"]
-        async with through_proxy(self._running_proxy(), control, argv) as command:
-            return await super().run_on_node(node, command, stdin)
+        if any("kubectl" in word for word in argv):
+            argv = ("sh", "-c", f"{RUN_VARIABLE}={self._ledger.run} {shlex.join(argv)}")
+        return await super().run_on_node(node, argv, stdin)
 
     async def topology(self) -> Topology:
         """See ``Machines``."""
@@ -252,8 +278,8 @@ class Attached(RealTime):
 
     def client(self) -> RestClient:
         """See ``Machines``."""
-        ledger = self._ledger
-        return RecordingClient(self._config, ledger)
+        config = replace(self._config, token=self._token, client_cert_pem="", client_key_pem="")
+        return _RunClient(config, self._ledgers)
 
     async def injector(self, api: RestClient) -> RecordingInjector:
         """See ``Machines``."""
@@ -261,11 +287,16 @@ class Attached(RealTime):
 
     async def owns(self, api: RestClient, obj: Object) -> bool:
         """See ``Machines``."""
-        return await Recorder(self._ledger, api).owns(obj)
+        run = self._ledger.run
+        created = {
+            each.uid for each in await read_records(api) if each.is_created and each.run == run
+        }
+        listed = await list_everything(api, namespace_of(obj)) if created and owners_of(obj) else ()
+        return uid_of(obj) in with_derived(created, [each for _, each in listed])
 
     async def may_delete(self, api: RestClient, obj: Object) -> bool:
         """See ``Machines``."""
-        return await Recorder(self._ledger, api).may_delete(obj)
+        return is_replaceable(obj) or await self.owns(api, obj)
 
     def note_setting(
         self, node: str, read: Sequence[str], words: str, restore: Sequence[str]

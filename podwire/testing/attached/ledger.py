@@ -1,4 +1,4 @@
-"""A run's entries on disk: a directory with one file for each, locked while the run lives.
+"""A run's faults on disk: a directory with one file for each, locked while the run lives.
 
 The kernel releases the lock when the process dies, and shows that to all containers that share the
 cluster's directory.  A process ID would mean nothing there.
@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import itertools
 import json
 import os
 import shutil
 from typing import TYPE_CHECKING, Final
 
-from podwire.cluster.state.contents import ATTACHED_RUN
+from podwire.cluster.state.contents import ATTACHED_CLIENT, ATTACHED_RUN
 from podwire.cluster.state.directory import report_unwritable
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.descriptors import LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.kube.changes.runs import process_of
 from podwire.testing.attached.entries import from_json, to_json
 from podwire.testing.instances.instance import outside_pods
 
@@ -26,13 +29,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.testing.attached.entries import Entry
-    from podwire.testing.attached.writers import Writes
 
 MAX_ENTRIES: Final = 50_000
 # Another run's cleanup may wait for a node to restart, and then for its objects to disappear.
 TURN_TIMEOUT_S: Final = 180.0
 POLL_S: Final = 0.02
 _DETACHED: Final = "detached"
+_NUMBERS: Final = itertools.count(1)
 
 
 class Ledger:
@@ -42,15 +45,12 @@ class Ledger:
         self.path = path
         self.run = path.name.removeprefix(ATTACHED_RUN)
         self.entries: dict[str, Entry] = {}
-        # What the test's child processes have created, by UID, with their writes to it.  Only the
-        # live run knows them.
-        self.created_by_children: dict[str, Writes] = {}
         self._lock: int | None = None
 
     @classmethod
     def begin(cls, directory: Path) -> Ledger:
         """Create the ledger of a new, live run; the caller must have ``exclusive_turn``."""
-        ledger = cls(directory / f"{ATTACHED_RUN}{os.urandom(4).hex()}")
+        ledger = cls(directory / f"{ATTACHED_RUN}{_process_id(os.getpid())}-{next(_NUMBERS)}")
         with report_unwritable(directory):
             ledger.path.mkdir(mode=0o700)
             ledger._lock = os.open(ledger.path, os.O_RDONLY)
@@ -68,7 +68,7 @@ class Ledger:
             for file in ledger.path.glob("*.json"):
                 # A live run removes files, and a crash of the host can leave empty ones.
                 with contextlib.suppress(FileNotFoundError, ValueError, LookupError, TypeError):
-                    ledger.entries[file.stem] = from_json(json.loads(file.read_bytes()))
+                    ledger.entries[file.stem] = from_json(json.loads(file.read_bytes()), ledger.run)
         return live, ended
 
     def _is_locked(self) -> bool:
@@ -85,7 +85,7 @@ class Ledger:
         """Add an entry, or replace the one with ``key``; return its key."""
         if key not in self.entries and len(self.entries) >= MAX_ENTRIES:
             raise PodwireError(
-                f"an attached run can have at most {MAX_ENTRIES} objects and faults; delete some"
+                f"an attached run can have at most {MAX_ENTRIES} faults and settings; end some"
             )
         key = key or os.urandom(8).hex()
         data = json.dumps(to_json(entry)).encode()
@@ -99,13 +99,8 @@ class Ledger:
         if self.entries.pop(key, None) is not None:
             outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
 
-    def note_created_by_child(self, uid: str, writes: Writes) -> None:
-        """Record that an object is no reason to keep the run's objects."""
-        if len(self.created_by_children) < MAX_ENTRIES:
-            self.created_by_children[uid] = writes
-
     def note_detached(self) -> None:
-        """Record that the run was not killed."""
+        """Record that the run was not killed, and that the rest only waits for other runs."""
         with contextlib.suppress(OSError):  # without the note, a cleanup only keeps more
             (self.path / _DETACHED).touch()
 
@@ -120,21 +115,33 @@ class Ledger:
         if lock is not None:
             _unlock(lock)
 
-    def remove(self) -> None:
-        """Delete the directory."""
+    def remove(self, *, with_clients: bool) -> None:
+        """Delete the directory; ``with_clients``, also another process's kubeconfigs."""
         shutil.rmtree(self.path, ignore_errors=True)
+        if with_clients and process_of(self.run) != _process_id(os.getpid()):
+            for file in self.path.parent.glob(f"{ATTACHED_CLIENT}{process_of(self.run)}-*"):
+                file.unlink(missing_ok=True)
+            # Release 0.7.0 kept the credentials of its proxies in these.
+            for directory in self.path.parent.glob("children-*"):
+                shutil.rmtree(directory, ignore_errors=True)
+
+
+@functools.cache
+def _process_id(pid: int) -> str:
+    """Return an ID that no process in another container has, and no forked one."""
+    return os.urandom(4).hex()
 
 
 @contextlib.asynccontextmanager
-async def exclusive_turn(directory: Path) -> AsyncGenerator[None]:
-    """Keep other runs from beginning or cleaning up during the block."""
+async def exclusive_turn(directory: Path, mode: int = LOCK_EX) -> AsyncGenerator[None]:
+    """Keep other runs from beginning or cleaning up; blocks with ``LOCK_SH`` can overlap."""
     with report_unwritable(directory):
         os.makedirs(directory, mode=0o700, exist_ok=True)
         lock = os.open(directory, os.O_RDONLY)
     now = asyncio.get_running_loop().time
     deadline = now() + TURN_TIMEOUT_S
     try:
-        while not _try_lock(lock, LOCK_EX):
+        while not _try_lock(lock, mode):
             if now() > deadline:
                 raise PodwireError(
                     f"another attached run has locked {directory} for {TURN_TIMEOUT_S:.0f} s; "

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.kube.changes.runs import COUNTERS, METADATA
+from podwire.emulator.kube.client.meta import controller_of, is_deleting
 from podwire.emulator.kube.metallb import roster
+from podwire.testing.cleanup import Changes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.testing.shared_cleanup.inventory import Stored
+    from podwire.testing.cleanup import Stored
 
-# The metadata that users control.
-METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences")
-# Annotations in which controllers count rollouts.
-COUNTERS: Final = ("deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
 # Prefixes of the annotations that the cluster maintains on nodes and on objects with a controller.
 MAINTAINED: Final = (
     "podwire.dev/",
@@ -34,22 +33,14 @@ NODE_STATES: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreac
 REPLACEABLE: Final = ("pods", "endpointslices")
 
 
-class Changes(NamedTuple):
-    """Keys of objects: new ones, modified ones, and those that are gone or terminating."""
-
-    added: list[str]
-    modified: list[str]
-    deleted: list[str]
-
-
 def compare(before: Mapping[str, Stored], now: Mapping[str, Stored]) -> Changes:
     """Return what must be undone."""
     names = {(each.resource.kind, *each.address[1:]) for each in before.values()}
-    found = Changes([], [], [])
+    found = Changes(before, now, restored, [], [], [])
     for key, each in now.items():
         if key in before or _is_system_state(each):
             continue
-        owner, namespace = controller_of(each), each.address[1]
+        owner, namespace = controller_of(each.obj), each.address[1]
         is_replacement = (
             owner is not None
             and each.resource.plural in REPLACEABLE
@@ -59,32 +50,14 @@ def compare(before: Mapping[str, Stored], now: Mapping[str, Stored]) -> Changes:
             found.added.append(key)
     for key, old in before.items():
         new = now.get(key)
-        if new is old or _is_system_state(old) or is_terminating(old):
+        if new is old or _is_system_state(old) or is_deleting(old.obj):
             continue
-        if new is None or is_terminating(new):
+        if new is None or is_deleting(new.obj):
             if not _is_derived(old, names):
                 found.deleted.append(key)
         elif not _is_maintained(old, names) and restored(old, new) != new.obj:
             found.modified.append(key)
     return found
-
-
-def controller_of(stored: Stored) -> Object | None:
-    """The reference to the object's controller."""
-    owners = stored.metadata.get("ownerReferences") or ()
-    return next((each for each in owners if each.get("controller")), None)
-
-
-def is_gatekeeper(stored: Stored) -> bool:
-    """Whether the object can make the API server reject or delay requests for others."""
-    if stored.resource.plural == "apiservices":  # those without a Service follow their definitions
-        return bool((stored.obj.get("spec") or {}).get("service"))
-    return stored.resource.group == "admissionregistration.k8s.io"
-
-
-def is_terminating(stored: Stored) -> bool:
-    """Whether the object's deletion has begun."""
-    return bool(stored.metadata.get("deletionTimestamp"))
 
 
 def _is_system_state(stored: Stored) -> bool:
@@ -107,7 +80,7 @@ def _is_maintained(stored: Stored, names: set[tuple[str, str, str]]) -> bool:
 
 def _is_derived(stored: Stored, names: set[tuple[str, str, str]]) -> bool:
     """Whether the cluster recreates the object when it is needed."""
-    return controller_of(stored) is not None or _is_maintained(stored, names)
+    return controller_of(stored.obj) is not None or _is_maintained(stored, names)
 
 
 def restored(old: Stored, new: Stored) -> Object:
@@ -118,7 +91,7 @@ def restored(old: Stored, new: Stored) -> Object:
         spec = _with(new.obj.get("spec") or {}, wanted, ("unschedulable",))
         spec = _with(spec, {"taints": taints} if taints else {}, ("taints",))
         return {**new.obj, "metadata": _restored_metadata(old, new), "spec": spec}
-    if controller_of(old) is not None:
+    if controller_of(old.obj) is not None:
         return {**new.obj, "metadata": _restored_metadata(old, new)}
     metadata = _with(new.metadata, old.metadata, METADATA)
     annotations = _with(
@@ -140,12 +113,6 @@ def _restored_metadata(old: Stored, new: Stored) -> Object:
     if (annotations := _with(now, before, of_users)) != now:
         metadata["annotations"] = annotations
     return metadata
-
-
-def recreated(old: Stored) -> Object:
-    """Return the manifest of an object that was deleted; its owners may be gone as well."""
-    fields = ("name", "namespace", "labels", "annotations", "finalizers")
-    return _with({**old.obj, "metadata": _with({}, old.metadata, fields)}, {}, ("status",))
 
 
 def _with(target: Object, source: Object, fields: tuple[str, ...]) -> Object:

@@ -12,37 +12,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import parse_json
 from podwire.emulator.kube.client.resource import Resource
+from podwire.testing.cleanup import Stored
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.etcd.client import EtcdClient
 
 PREFIX: Final = "/registry/"
 DEFINITIONS: Final = "customresourcedefinitions"
 # All keys below "/" except those of events, which are the majority and expire by themselves.
 RANGES: Final = ((b"/", b"/registry/events/"), (b"/registry/events0", b"0"))
-
-
-class Stored(NamedTuple):
-    """An object, and its resource."""
-
-    resource: Resource
-    obj: Object
-
-    @property
-    def metadata(self) -> Object:
-        found: Object = self.obj["metadata"]
-        return found
-
-    @property
-    def address(self) -> tuple[Resource, str, str]:
-        """The first arguments of the client's methods."""
-        return self.resource, self.metadata.get("namespace", ""), self.metadata["name"]
-
-    def __str__(self) -> str:
-        return "/".join(filter(None, (self.resource.plural, *self.address[1:])))
 
 
 class Inventory(NamedTuple):

@@ -13,7 +13,8 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of, parse_json
 from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.testing.shared_cleanup.inventory import PREFIX, Inventory, Stored, read_custom
+from podwire.testing.cleanup import Stored
+from podwire.testing.shared_cleanup.inventory import PREFIX, Inventory, read_custom
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

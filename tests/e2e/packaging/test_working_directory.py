@@ -71,10 +71,7 @@ def test_a_checkout_that_is_not_installed_finds_itself(monkeypatch: pytest.Monke
 
 def test_attached_tests_do_not_need_pythons_secrets_module() -> None:
     """pytest puts a suite's directory first on its own path, as ``-c`` does here."""
-    modules = ", ".join(
-        f"podwire.testing.attached.{name}" for name in ("backend", "node_kubectl", "proxy")
-    )
-    subprocess.run([sys.executable, "-c", f"import {modules}"], check=True)
+    subprocess.run([sys.executable, "-c", "import podwire.testing.attached.backend"], check=True)
 
 
 def test_a_cluster_does_not_need_pythons_secrets_module() -> None:

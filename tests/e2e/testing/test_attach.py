@@ -8,9 +8,7 @@ import json
 import linecache
 import os
 import re
-import shutil
 import signal
-import subprocess
 import sys
 import time
 from pathlib import Path
@@ -26,6 +24,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.testing.attached.leftovers import describe_leftovers
+from podwire.testing.objects import Objects
 from tests.support.claims import pod_with_claims
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for
@@ -282,122 +281,33 @@ def deployment(name: str) -> dict[str, Any]:
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
 
-def run_as_child(*argv: str) -> None:
-    """Run a command with the environment of the test, instead of the user's."""
-    if argv[0] == "kubectl":
-        # Otherwise, it would connect to its default address.
-        assert any(map(os.path.isfile, os.environ["KUBECONFIG"].split(os.pathsep)))
-    subprocess.run(argv, check=True, timeout=60)
-
-
-@pytest.mark.parametrize("selection", ["own", "list", "default", "podwire"])
-def test_the_tests_plain_kubectl_keeps_no_object(
-    user: User, selection: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    own, kubectl = user.env["KUBECONFIG"], ["kubectl"]
-    monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.delenv("KUBECONFIG", raising=False)
-    if selection == "default":
-        (tmp_path / ".kube").mkdir()
-        shutil.copy(own, tmp_path / ".kube/config")
-    elif selection == "podwire":
-        monkeypatch.setenv("PODWIRE_CLUSTER", user.name)
-        kubectl = [sys.executable, "-m", "podwire", "kubectl"]
-    else:
-        monkeypatch.setenv("KUBECONFIG", own if selection == "own" else f"{tmp_path}/none:{own}")
+def test_plain_kubectl_is_neither_undone_nor_restricted_and_keeps_no_object(user: User) -> None:
+    user.kubectl("create", "configmap", "older")
     before = dict(os.environ)
     with SyncCluster.attach(user.name) as cluster:
-        assert ("KUBECONFIG" in os.environ) == (selection != "podwire")
-        cluster.apply(deployment("scaled"))
-        run_as_child(*kubectl, "scale", "deployment/scaled", "--replicas=1")
-    assert os.environ == before
-    assert "deployments/scaled" not in user.objects()
+        assert os.environ == before
+        cluster.apply(deployment("exposed"))
+        user.kubectl("scale", "deployment/exposed", "--replicas=1")
+        user.kubectl("expose", "deployment/exposed", "--port=80")
+        user.kubectl("delete", "configmap/older")
+    user.kubectl("delete", "service/exposed")
 
 
-def test_plain_kubectl_is_not_restricted_and_other_terminals_stay_protected(
-    user: User, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("KUBECONFIG", user.env["KUBECONFIG"])
-    user.kubectl("create", "configmap", "older")
-    cluster = SyncCluster.attach(user.name)
-    with pytest.warns(RuntimeWarning, match="adopted.* somebody else") as warned, cluster:  # noqa: PT031
-        cluster.apply([deployment("exposed"), config_map("adopted", a="1")])
-        run_as_child("kubectl", "expose", "deployment/exposed", "--port=80")
-        run_as_child("kubectl", "delete", "configmap/older")
-        user.kubectl("label", "configmap/adopted", "by=user")
-    assert len(warned) == 1
-    user.kubectl("delete", "configmap/adopted", "service/exposed")
-
-
-@pytest.mark.parametrize(
-    "script",
-    [
-        'unset KUBECONFIG; eval "$("$@" env)"; file=$KUBECONFIG',
-        'file=$("$@" kubeconfig)',
-    ],
-    ids=["env", "kubeconfig"],
-)
-def test_a_kubeconfig_that_a_child_looks_up_is_the_tests(
-    user: User, script: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PODWIRE_CLUSTER", user.name)
-    script += '; test -f "$file" && kubectl --kubeconfig "$file" label configmap/labeled by=test'
+def test_a_client_outlasts_its_run_and_then_acts_for_the_next(user: User) -> None:
     with SyncCluster.attach(user.name) as cluster:
-        cluster.apply(config_map("labeled", a="1"))
-        run_as_child("sh", "-c", script, "sh", sys.executable, "-m", "podwire")
-    assert "configmaps/labeled" not in user.objects()
-
-
-@pytest.mark.parametrize("work", ["", "create configmap mine", "label configmap/c by=user"])
-def test_only_the_users_work_keeps_a_namespace(
-    user: User, work: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("KUBECONFIG", user.env["KUBECONFIG"])
-    kept = pytest.warns(RuntimeWarning, match="that would delete configmaps/")
-    with kept if work else contextlib.nullcontext(), SyncCluster.attach(user.name) as cluster:
-        cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "filled"}})
-        run_as_child("kubectl", "-n", "filled", "create", "configmap", "c")
-        run_as_child("kubectl", "-n", "filled", "annotate", "configmap/c", "by=test")
-        if work:
-            user.kubectl("-n", "filled", *work.split())
-    # This fails if the namespace is missing, or exists, respectively.
-    user.kubectl("get" if work else "create", "namespace", "filled")
-    user.kubectl("delete", "namespace", "filled")
-
-
-def test_overlapping_runs_share_the_environment(
-    user: User, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    own = user.env["KUBECONFIG"]
-    monkeypatch.setenv("KUBECONFIG", own)
-    with contextlib.ExitStack() as first:
-        first.enter_context(SyncCluster.attach(user.name)).apply(config_map("first", a="1"))
-        with SyncCluster.attach(user.name) as second:
-            second.apply(config_map("second", a="1"))
-            run_as_child("kubectl", "label", "configmap/first", "by=test")
-            first.close()
-            run_as_child("kubectl", "label", "configmap/second", "by=test")
-            remembered = os.environ["KUBECONFIG"]
-    assert os.environ["KUBECONFIG"] == own
-    assert os.path.samefile(remembered, own)
-    # As a fixture does that has saved the variable during a run.
-    os.environ["KUBECONFIG"] = remembered
-    with SyncCluster.attach(user.name):
-        run_as_child("kubectl", "get", "pod/web")
-    assert os.environ["KUBECONFIG"] == own
-    unused = user.home / user.name / "attached/children-unused"
-    unused.mkdir()
-    os.utime(unused, (0, 0))
-    with SyncCluster.attach(user.name):
-        assert not unused.exists()
-        os.environ["KUBECONFIG"] = "the test's"
-    assert os.environ["KUBECONFIG"] == "the test's"
+        kept = f"--kubeconfig={cluster.kubeconfig}"
+    user.kubectl(kept, "get", "pod/web")
+    with SyncCluster.attach(user.name) as cluster:
+        cluster.apply(config_map("of-the-next-run"))
+        user.kubectl(kept, "delete", "configmap/of-the-next-run")
+        user.kubectl(kept, "create", "configmap", "of-a-kept-client")
+        user.kubectl(kept, "--as=me", "--as-group=system:masters", "create", "configmap", "as-me")
 
 
 async def test_the_kubeconfig_grants_nothing_without_its_token(user: User) -> None:
     async with Cluster.attach(user.name) as cluster:
         config = KubeConfig.from_file(cluster.kubeconfig)
-        for token in ("", "mistyped"):
+        for token in ("", "mistyped", "mistyped.run-" + config.token.partition(".run-")[2]):
             async with RestClient(KubeConfig(config.server, config.ca_pem, token)) as client:
                 for method in ("GET", "DELETE"):
                     response = await client.raw(method, "/api/v1/namespaces/default/pods/web")
@@ -414,7 +324,7 @@ async def test_edits_of_the_users_objects_are_undone_and_deletions_rejected(user
         await cluster.apply(config_map("settings", a="test", b="test", c="test"))
         user.kubectl("patch", "configmap", "settings", "-p", '{"data": {"b": "user"}}')
         user.kubectl(own, "scale", "deployment/idle", "--replicas=1")
-        with pytest.raises(ApiError, match="services/web was not created by this attached run"):
+        with pytest.raises(ApiError, match="service/web was not created by this attached run"):
             await cluster.delete("service/web")
         everything = "--raw=/api/v1/namespaces/default/pods"
         assert "attached run" in user.kubectl(own, "delete", everything, check=False).err
@@ -427,28 +337,73 @@ async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: Use
     cluster = Cluster.attach(user.name).start()
     await cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "lab"}})
     user.kubectl("create", "configmap", "notes", "-n", "lab", "--from-literal=a=1")
-    with pytest.raises(ApiError, match="configmaps/notes was not created by this attached run"):
+    with pytest.raises(ApiError, match="configmap/notes was not created by this attached run"):
         await cluster.delete("namespace/lab")
-    with pytest.warns(RuntimeWarning, match="namespaces/lab: that would delete configmaps/notes"):
+    with pytest.warns(RuntimeWarning, match="namespaces/lab: that would delete configmap/notes"):
         await cluster.__aexit__()
     user.kubectl("get", "configmap", "notes", "-n", "lab")
     user.kubectl("delete", "namespace", "lab")
 
 
-async def test_detaching_keeps_what_the_user_has_changed(
-    user: User, capsys: pytest.CaptureFixture[str]
+async def test_detaching_keeps_what_the_user_has_applied_or_made_a_dependent(
+    user: User, tmp_path: Path
 ) -> None:
-    cluster = Cluster.attach(user.name).start()
-    await cluster.apply([config_map(name, a="1") for name in ("by-test", "by-user", "unclear")])
-    await cluster.exec("node-0", "kubectl", "label", "configmap/by-test", "a=b", check=True)
-    user.kubectl("label", "configmap/by-user", "a=b")
-    user.kubectl("label", "configmap/unclear", "a=b", "--field-manager=operator")
-    with pytest.warns(RuntimeWarning, match="did not remove configmaps/by-user") as caught:
+    cluster, manifest = Cluster.attach(user.name).start(), tmp_path / "manifest.json"
+    applied, owner = await cluster.apply([config_map(name, a="1") for name in ("applied", "owner")])
+    reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner"}
+    dependent = config_map("dependent")
+    dependent["metadata"]["ownerReferences"] = [reference | {"uid": owner["metadata"]["uid"]}]
+    for obj in (dependent, config_map("applied", **applied["data"])):
+        manifest.write_text(json.dumps(obj))
+        user.kubectl("apply", "-f", str(manifest))
+    with pytest.raises(ApiError, match="configmap/dependent was not created by this attached run"):
+        await cluster.delete("configmap/owner")
+    with pytest.warns(RuntimeWarning, match="did not remove configmaps/default/applied") as caught:
         await cluster.__aexit__()
     assert not linecache.getline(caught[0].filename, caught[0].lineno)
-    [printed] = capsys.readouterr().err.splitlines()
-    assert "removed the test's configmaps/unclear" in printed
-    user.kubectl("delete", "configmap/by-user")
+    assert not user.get("configmap", "dependent")["metadata"].get("ownerReferences")
+    user.kubectl("delete", "configmap/applied", "configmap/dependent")
+
+
+def files_with(user: User, text: str) -> list[Path]:
+    files = (user.home / user.name / "attached").rglob("*")
+    return [file for file in files if file.is_file() and text in file.read_text()]
+
+
+async def test_an_edited_secret_is_restored_after_a_crash_without_a_file(user: User) -> None:
+    secret = config_map("password", value="dXNlcg==") | {"kind": "Secret"}
+    async with RestClient(KubeConfig.from_file(user.env["KUBECONFIG"])) as client:
+        await Objects(client).apply([secret], "default")
+    managers = user.get("secret", "password", "--show-managed-fields")["metadata"]["managedFields"]
+    async with Cluster.attach(user.name) as cluster:
+        patch = '{"data": {"value": "dGVzdA=="}}'
+        await cluster.exec("node-0", "kubectl", "patch", "secret/password", "-p", patch, check=True)
+        assert not files_with(user, "dXNlcg==") + files_with(user, "dGVzdA==")
+        async with cluster.crash("controlplane", may_miss=True):
+            pass
+    restored = user.get("secret", "password", "--show-managed-fields")
+    assert (restored["data"], restored["metadata"]["managedFields"]) == (secret["data"], managers)
+    user.kubectl("delete", "secret/password")
+
+
+def test_the_ledger_of_a_killed_test_of_0_7_0_is_undone_and_removed(user: User) -> None:
+    def entry(kind: str, plural: str, name: str, **fields: Any) -> str:
+        fields |= {"at": 1.0, "collection": f"/api/v1/namespaces/default/{plural}", "name": name}
+        fields["uid"] = user.get(plural, name)["metadata"]["uid"]
+        return json.dumps({"type": kind, "fields": fields})
+
+    user.kubectl("create", "secret", "generic", "edited", "--from-literal=a=test")
+    user.kubectl("create", "configmap", "left", "--field-manager=podwire")
+    before, after = {"data": {"a": "dXNlcg=="}}, {"data": {"a": "dGVzdA=="}}
+    ledger = user.home / user.name / "attached/run-0123abcd"
+    ledger.mkdir(parents=True)
+    (ledger / "a.json").write_text(entry("Created", "configmaps", "left", prefix="", writes={}))
+    (ledger / "b.json").write_text(entry("Edited", "secrets", "edited", before=before, after=after))
+    assert "the changes to secrets/edited" in user.podwire("status").out
+    with SyncCluster.attach(user.name):
+        assert not files_with(user, "dXNlcg==")
+    assert user.get("secret", "edited")["data"] == before["data"]
+    user.kubectl("delete", "secret/edited")
 
 
 async def test_what_two_runs_share_stays_until_both_have_ended(user: User) -> None:
@@ -507,8 +462,8 @@ async def test_the_next_run_cleans_up_after_a_killed_one(user: User) -> None:
     user.podwire("heal", "node-1")
     user.podwire("slow", "node-1", "--delay=10ms")
     user.podwire("impair", "node-0", "node-1", "--delay=1ms")
-    left = "\n".join(describe_leftovers(await fetch_status(user.name)))
-    assert all(name in left for name in ("etcd", "client", "nf_conntrack_max", "deployments/shop"))
+    left = "\n".join(await describe_leftovers(await fetch_status(user.name)))
+    assert all(name in left for name in ("etcd", "client", "nf_conntrack_max", "perhaps objects"))
     assert "node-1" not in left
     async with Cluster.attach(user.name) as cluster:
         assert await faults_of(cluster) == [
@@ -531,10 +486,9 @@ def test_a_late_cleanup_keeps_the_users_work(
         [sys.executable, "-c", KILLED_WITH_OBJECTS, user.name, str(manifest)], check=False
     )
     assert killed.code == -signal.SIGKILL, killed.err
-    assert (
-        "no longer running: the changes to nodes/node-1; 'podwire heal"
-        in user.podwire("status").out
-    )
+    status = user.podwire("status").out
+    assert "no longer running: the changes to nodes/node-1; 'podwire heal" in status
+    assert "configmaps/unused in namespace default" in status
     assert "healed: the setting net.netfilter.nf_conntrack_max" in user.podwire("heal").out
     assert not user.get("node", "node-1")["spec"].get("unschedulable")
 

@@ -13,6 +13,7 @@ from podwire.agents.apiserver.admission.control import BINDINGS, MUTATING, VALID
 from podwire.agents.apiserver.admission.core.request import GROUP as ADMISSION_GROUP
 from podwire.agents.apiserver.aggregation.core import identity
 from podwire.agents.apiserver.handlers.journal import serve_journal
+from podwire.agents.apiserver.handlers.runs import serve_runs
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.protocol.patching import APPLY
@@ -24,7 +25,7 @@ from podwire.agents.apiserver.upstream.extensions.core.paths import Target, targ
 from podwire.agents.apiserver.upstream.extensions.journal_objects import RealObjects, access_review
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.status import no_such_path, unauthorized, unavailable
-from podwire.emulator.kube.changes.protocol import JOURNAL_GROUP, JOURNAL_PATH
+from podwire.emulator.kube.changes.protocol import JOURNAL_GROUP, JOURNAL_PATH, RUNS_PATH
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import SUBJECTACCESSREVIEWS
 
@@ -104,6 +105,8 @@ class AggregatedApis:
             version = f"{target.group}/{target.version}"
             document = {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version}
             return respond({**document, "resources": [JOURNAL_RESOURCE]})
+        if request.path == RUNS_PATH:
+            return await serve_runs(request, user, self._parts.objects.runs)
         if request.path != JOURNAL_PATH:
             raise no_such_path()
         journal, now = self._parts.recorder.journal, self._parts.objects.now()

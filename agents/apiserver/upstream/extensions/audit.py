@@ -20,7 +20,7 @@ from podwire.agents.apiserver.journal.core.entries import entry_of
 from podwire.agents.apiserver.upstream.extensions.core import audit
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.objects import dig, items, parse_json
-from podwire.emulator.kube.apimachinery.status import bad_request
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 from podwire.emulator.kube.client.resource import DEFINITIONS
 
 if TYPE_CHECKING:
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.apiserver.journal.core.log import Journal
+    from podwire.agents.apiserver.registry.runs import Runs
     from podwire.agents.apiserver.upstream.extensions.journal_objects import RealObjects
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -42,9 +43,15 @@ class AuditWebhook:
     """Receives the real API server's audit events."""
 
     def __init__(
-        self, journal: Journal, objects: RealObjects, now: Callable[[], float], log: logging.Logger
+        self,
+        journal: Journal,
+        runs: Runs,
+        objects: RealObjects,
+        now: Callable[[], float],
+        log: logging.Logger,
     ) -> None:
         self._journal = journal
+        self._runs = runs
         self._objects = objects
         self._now = now
         self._log = log
@@ -67,7 +74,7 @@ class AuditWebhook:
                     await self._begin(event["auditID"], write)
                 else:
                     await self._end(event, write)
-            except PodwireError as error:
+            except (PodwireError, StatusError) as error:
                 self._log.info("the journal misses a write to %s: %s", write.plural, error)
         return web.json_response({})
 
@@ -104,6 +111,8 @@ class AuditWebhook:
         for old, new in changes:
             if write.is_by_user or (old is not None and _is_lost(write, old)):
                 self._add(write, old, new)
+            if write.run and new and (old or audit.is_created_by(event, new)):
+                await self._runs.written(write.run, write.plural, old, new)
 
     def _add(self, write: audit.Write, old: Object | None, new: Object | None) -> None:
         if entry := entry_of(self._now(), write.actor, write.plural, old, new):

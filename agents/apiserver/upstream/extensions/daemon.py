@@ -15,6 +15,7 @@ from podwire.agents.apiserver.config import alias_groups
 from podwire.agents.apiserver.daemon import KEEP_ALIVE_S, tls_context
 from podwire.agents.apiserver.protocol.dates import dated
 from podwire.agents.apiserver.protocol.disconnects import end_disconnected
+from podwire.agents.apiserver.registry.runs import Runs
 from podwire.agents.apiserver.server import ApiServer
 from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.agents.apiserver.upstream.egress_routes import Route
@@ -100,8 +101,10 @@ class Extensions:
         config, log = self._config, self._env.log
         roots = config.storage_roots
         viewed = [view.prefix for each in roots.values() for view in each.views]
+        runs = Runs(store, self._env.clock.time)
         store = RootStore(store, [*(each.root for each in roots.values()), *viewed])
         parts = Assembly(_config_of_parts(config), self._env, store)
+        parts.objects.runs = runs
         configuration = self._webhook_configuration()
         registration = Registration(self._client, config, parts.registry, configuration, log)
         async with asyncio.TaskGroup() as group:
@@ -134,9 +137,11 @@ class Extensions:
     async def _listening(self, parts: Assembly) -> AsyncIterator[None]:
         config, env = self._config, self._env
         copies = Copies(self._client, parts.cache)
-        webhook = Webhook(config, parts, copies)
+        webhook = Webhook(config, parts, copies, self._client)
         objects = RealObjects(self._client, parts.cached_objects, _groups_below_roots(config))
-        audit_webhook = AuditWebhook(parts.recorder.journal, objects, env.clock.time, env.log)
+        audit_webhook = AuditWebhook(
+            parts.recorder.journal, parts.objects.runs, objects, env.clock.time, env.log
+        )
         groups = (*config.storage_roots, *alias_groups(config.storage_roots))
         aggregated = AggregatedApis(self._client, parts, copies, groups, objects)
 

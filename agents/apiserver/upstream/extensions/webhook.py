@@ -11,6 +11,7 @@ from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.registry import metallb_hooks
 from podwire.agents.apiserver.upstream.extensions.core import webhooks
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of, parse_json
 from podwire.emulator.kube.apimachinery.status import (
@@ -19,7 +20,9 @@ from podwire.emulator.kube.apimachinery.status import (
     too_large,
     unavailable,
 )
-from podwire.emulator.kube.client.resource import DAEMONSETS, Resource
+from podwire.emulator.kube.changes.protocol import run_of
+from podwire.emulator.kube.client.listing import list_everything
+from podwire.emulator.kube.client.resource import DAEMONSETS, PODS, Resource
 from podwire.emulator.kube.fields.gaps import find_gaps
 from podwire.emulator.kube.metallb import kinds as metallb
 
@@ -32,6 +35,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.apiserver.upstream.extensions.copies import Copies
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.rest import RestClient
 
     # Takes an AdmissionReview's request, and returns warnings or raises StatusError.
     Check = Callable[[Object], Awaitable[Sequence[str]]]
@@ -47,15 +51,19 @@ _NAME_TAKEN: Final = (
 class Webhook:
     """Responds to AdmissionReviews; ``checks`` has the check of each path."""
 
-    def __init__(self, config: ApiServerConfig, parts: Assembly, copies: Copies) -> None:
+    def __init__(
+        self, config: ApiServerConfig, parts: Assembly, copies: Copies, client: RestClient
+    ) -> None:
         self._config = config
         self._parts = parts
         self._copies = copies
+        self._client = client
         self.checks: dict[str, Check] = {
             webhooks.METALLB_PATH: self._validate_metallb,
             webhooks.GROUPS_PATH: self._validate_group,
             webhooks.STORAGE_PATH: self._reject_misdirected,
             webhooks.WARNINGS_PATH: self._warn,
+            webhooks.DELETIONS_PATH: self._check_deletion,
         }
 
     async def serve(self, http: web.BaseRequest) -> web.StreamResponse:
@@ -74,6 +82,26 @@ class Webhook:
         group, kind, obj = request["kind"]["group"], request["kind"]["kind"], request["object"]
         gaps = [gap.text for gap in find_gaps(group, kind, obj) if not gap.entry.by_control_plane]
         return (*self._config.not_emulated(kind, obj), *gaps, *await self._name_taken(request))
+
+    async def _check_deletion(self, request: Object) -> Sequence[str]:
+        """Keep an attached test from deleting or evicting somebody else's object."""
+        doomed = [request.get("oldObject")]
+        if request.get("subResource") == "eviction":
+            pods = await self._copies.read(PODS, request["namespace"], request["name"])
+            doomed = [{**pod, "apiVersion": "v1", "kind": PODS.kind} for pod in pods]
+        run, plural = run_of(request["userInfo"]["groups"]), request["resource"]["resource"]
+        orphans = dig(request, "options", "propagationPolicy") == "Orphan"
+        for obj in filter(None, doomed):
+            await self._parts.objects.runs.check_deletion(
+                run, plural, obj, self._in_namespace, orphans=orphans
+            )
+        return ()
+
+    async def _in_namespace(self, namespace: str) -> list[Object]:
+        try:
+            return [obj for _, obj in await list_everything(self._client, namespace)]
+        except PodwireError as error:
+            raise unavailable(f"cannot tell what the deletion would remove: {error}") from None
 
     async def _name_taken(self, request: Object) -> Sequence[str]:
         """Explain why the creation of the pod network's DaemonSet is about to fail."""
@@ -144,6 +172,6 @@ async def _read_review(http: web.BaseRequest) -> Object:
         request: Object = dig(parse_json(bytes(data)), "request")
     except ValueError as error:
         raise bad_request(f"the body is not JSON: {error}") from None
-    if not dig(request, "uid") or not dig(request, "object"):
-        raise bad_request("the body is not an AdmissionReview of a new or changed object")
+    if not dig(request, "uid") or not (request.get("object") or request.get("oldObject")):
+        raise bad_request("the body is not an AdmissionReview of an object")
     return request

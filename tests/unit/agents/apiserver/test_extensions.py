@@ -164,7 +164,9 @@ def test_every_kind_that_may_draw_a_warning_reaches_the_webhook() -> None:
 
 def _webhook(**config: Any) -> Webhook:
     copies = Copies(cast("RestClient", _Pods("a/other")), Cache(MemoryStore(), LOG))
-    return Webhook(cast("Any", SimpleNamespace(**config)), cast("Any", None), copies)
+    return Webhook(
+        cast("Any", SimpleNamespace(**config)), cast("Any", None), copies, cast("Any", None)
+    )
 
 
 async def test_what_only_the_built_in_control_plane_ignores_draws_no_warning() -> None:

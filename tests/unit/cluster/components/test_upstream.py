@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from podwire.agents.apiserver.authentication.authenticator import Authenticator
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
 from podwire.agents.apiserver.upstream.token_webhook import review
 from podwire.cluster.components.first_objects import first_objects
@@ -92,9 +93,10 @@ def test_a_log_line_keeps_its_level_and_source(line: str, level: int, text: str)
 
 def test_only_a_token_with_the_clusters_signature_names_a_user() -> None:
     def status(token: object) -> object:
-        return review({"spec": {"token": token}}, ComponentTokens("key", None))["status"]
+        tokens = Authenticator({}, ComponentTokens("key", None))
+        return review({"spec": {"token": token}}, tokens)["status"]
 
-    user = {"username": "system:node:a", "groups": ["system:nodes"]}
+    user = {"username": "system:node:a", "groups": ["system:nodes", "system:authenticated"]}
     assert status(component_token("key", "system:node:a")) == {"authenticated": True, "user": user}
     for token in (component_token("other", "system:node:a"), "a.b.c", "\ud800", "", None, 7):
         assert status(token) == {"authenticated": False}

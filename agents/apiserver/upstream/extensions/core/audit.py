@@ -8,6 +8,7 @@ from urllib.parse import parse_qs, urlsplit
 from podwire.agents.apiserver.journal.core.actors import API_SERVER, is_users_write
 from podwire.agents.apiserver.journal.core.entries import IGNORED_RESOURCES
 from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.changes.protocol import RUNS_GROUP, run_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -44,6 +45,8 @@ class Write(NamedTuple):
     name: str
     label_selector: str = ""
     field_selector: str = ""
+    # The attached test that has sent it.
+    run: str = ""
 
 
 def policy(ignored_groups: Iterable[str]) -> Object:
@@ -51,7 +54,8 @@ def policy(ignored_groups: Iterable[str]) -> Object:
     own_users = [API_SERVER, "system:kube-controller-manager", "system:kube-scheduler"]
     own_users += [f"{_ACCOUNT_PREFIX}{name}-controller" for name in _BUSY_CONTROLLERS]
     ignored: list[Object] = [{"group": group} for group in (*_UNSTORED_GROUPS, *ignored_groups)]
-    ignored += [{"group": group, "resources": [plural]} for group, plural in IGNORED_RESOURCES]
+    transient = [{"group": group, "resources": [plural]} for group, plural in IGNORED_RESOURCES]
+    writes = {"level": "RequestResponse", "verbs": ["create", "update", "patch"]}
     # A policy has no wildcard for groups; ``write_of`` ignores the subresources of the others.
     ignored.append({"group": "", "resources": ["*/status", "*/token", "*/proxy", "*/exec"]})
     rules = [
@@ -59,8 +63,10 @@ def policy(ignored_groups: Iterable[str]) -> Object:
         {"level": "None", "userGroups": ["system:nodes"]},
         {"level": "None", "resources": ignored},
         {"level": "None", "nonResourceURLs": ["*"]},
+        {**writes, "userGroups": [RUNS_GROUP], "omitManagedFields": False},
+        {"level": "None", "resources": transient},
         # Only the response has a generated name, and the object before controllers react to it.
-        {"level": "RequestResponse", "verbs": ["create", "update", "patch"]},
+        writes,
         {"level": "Metadata", "verbs": list(DELETIONS)},
     ]
     return {
@@ -98,7 +104,14 @@ def write_of(event: Object) -> Write | None:
         name=target.get("name") or dig(event, "responseObject", "metadata", "name") or "",
         label_selector=query.get("labelSelector", [""])[0],
         field_selector=query.get("fieldSelector", [""])[0],
+        run=run_of(event["user"].get("groups") or ()),
     )
+
+
+def is_created_by(event: Object, obj: Object) -> bool:
+    """Return whether a request has created an object, and not another client meanwhile."""
+    uid = dig(event, "responseObject", "metadata", "uid")
+    return bool(event["responseStatus"]["code"] == 201 and uid == obj["metadata"].get("uid"))
 
 
 def updated_by(event: Object, before: Iterable[Object]) -> list[Object]:

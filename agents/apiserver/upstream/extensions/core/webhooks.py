@@ -1,6 +1,6 @@
 """The configuration of the admission webhook: which writes the real API server submits to it.
 
-No rule names a subresource, so status updates never wait for the webhook.
+No rule names the subresource ``status``, whose updates thus never wait for the webhook.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import base64
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.changes.protocol import RUNS_GROUP
 from podwire.emulator.kube.metallb import kinds as metallb
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ METALLB_PATH: Final = "/admission/metallb"
 GROUPS_PATH: Final = "/admission/groups"
 STORAGE_PATH: Final = "/admission/storage"
 WARNINGS_PATH: Final = "/admission/warnings"
+DELETIONS_PATH: Final = "/admission/deletions"
 VALIDATION_TIMEOUT_S: Final = 10
 # After this long, a write proceeds without its warnings.
 WARNINGS_TIMEOUT_S: Final = 5
@@ -77,6 +79,13 @@ def configuration(
         hooks.append(webhook("validation.podwire.dev", GROUPS_PATH, rules))
     if rules := _all_of(stored_groups):
         hooks.append(webhook("storage.podwire.dev", STORAGE_PATH, rules))
+
+    rules = [_rule("*", ["*"]) | {"operations": ["DELETE"]}, _rule("", ["pods/eviction"])]
+    from_run = {"name": "from-a-test", "expression": f"'{RUNS_GROUP}' in request.userInfo.groups"}
+    hooks.append(
+        webhook("attached-tests.podwire.dev", DELETIONS_PATH, rules)
+        | {"matchConditions": [from_run]}
+    )
 
     rules = [_rule(group, plurals) for group, plurals in warned.resources.items()]
     warnings = webhook("not-emulated.podwire.dev", WARNINGS_PATH, rules) | {

@@ -89,7 +89,8 @@ class Session:
         }
         if texts:
             document = kubeconfig.read(texts, ctx.files.read)
-            return kubeconfig.choose(document, args.text("context"), ", ".join(texts))
+            config = kubeconfig.choose(document, args.text("context"), ", ".join(texts))
+            return kubeconfig.for_run(config, ctx.env)
         if self.host is not None:  # whatever listens on the default address is not the cluster
             raise UsageError(f"{', '.join(names)}: no such file or directory")
         return kubeconfig.of_pod(ctx.env, ctx.files.read) or kubeconfig.without_any(names)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import base64
 import posixpath
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.base.tls.support import SCHEME
+from podwire.emulator.kube.changes.protocol import RUN_SEPARATOR, RUN_VARIABLE
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.addr import join_host_port
 
@@ -93,6 +95,14 @@ def choose(document: Mapping[str, Any], context: str, where: str) -> KubeConfig:
             namespace=config.namespace,
         )
     return config
+
+
+def for_run(config: KubeConfig, env: Mapping[str, str]) -> KubeConfig:
+    """Return the access with which kubectl acts for the attached test that has started it."""
+    # A signed token has dots, and cannot name a run.
+    if not env.get(RUN_VARIABLE) or not config.token or "." in config.token:
+        return config
+    return replace(config, token=f"{config.token}{RUN_SEPARATOR}{env[RUN_VARIABLE]}")
 
 
 def of_pod(env: Mapping[str, str], read_file: Read) -> KubeConfig | None:

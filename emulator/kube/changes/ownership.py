@@ -1,0 +1,155 @@
+"""Decides which objects belong to a test, and whose work a deletion would take with it (pure).
+
+An owner reference alone does not make an object the test's: a ReplicaSet adopts the user's pod,
+and the user may name the test's object as an owner.  The garbage collector would delete both.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.changes.runs import LAST_APPLIED, marks_of
+from podwire.emulator.kube.client.meta import (
+    controller_of,
+    created_at,
+    is_deleting,
+    labels_of,
+    uid_of,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+CLAIM: Final = "PersistentVolumeClaim"
+CONTAINERS: Final = ("Namespace", "CustomResourceDefinition")
+_WORKLOADS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
+# So many characters of a workload's name are also in the longest names of its pods.
+_UNABRIDGED: Final = 40
+# Controllers create these in each namespace, by kind and name.
+IN_EVERY_NAMESPACE: Final = (("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt"))
+
+
+def owners_of(obj: Object) -> set[str]:
+    """Return the UIDs of an object's owners."""
+    return {each["uid"] for each in items(obj, "metadata", "ownerReferences")}
+
+
+def with_derived(
+    roots: Iterable[str], objects: Collection[Object], excluded: Collection[str] = ()
+) -> set[str]:
+    """Return the UIDs ``roots``, and those of what controllers have created for these objects."""
+    by_uid = {uid_of(obj): obj for obj in objects}
+    derived = defaultdict(list)
+    claims = [obj for obj in objects if obj["kind"] == CLAIM]
+    for uid, obj in by_uid.items():
+        if (controller := controller_of(obj)) and _is_generated(obj):
+            owner = by_uid.get(controller["uid"])
+            if owner is None or created_at(obj) >= created_at(owner):
+                derived[controller["uid"]].append(uid)
+        if obj["kind"] == "StatefulSet":
+            derived[uid] += (uid_of(claim) for claim in claims if _is_claim_of(obj, claim))
+    found: set[str] = set()
+    pending = [*roots]
+    while pending:
+        if (uid := pending.pop()) not in found and uid not in excluded:
+            found.add(uid)
+            pending += derived[uid]
+    return found
+
+
+def _is_written_by_hand(obj: Object) -> bool:
+    return any(key.startswith(("kubectl", "helm/", LAST_APPLIED)) for key in marks_of(obj))
+
+
+def _is_generated(obj: Object) -> bool:
+    """Return whether an object's controller has created it, and not only adopted it."""
+    if (controller := controller_of(obj)) is None:
+        return False
+    if obj["kind"] == "Pod" and controller["kind"] in _WORKLOADS:
+        stem = f"{controller['name']}-"[:_UNABRIDGED]
+        return str(obj["metadata"].get("generateName", "")).startswith(stem)
+    if obj["kind"] == "ReplicaSet" and controller["kind"] == "Deployment":
+        return "pod-template-hash" in labels_of(obj)
+    # A revision has a copy of its workload's annotations.
+    return obj["kind"] == "ControllerRevision" or not _is_written_by_hand(obj)
+
+
+def _is_claim_of(workload: Object, claim: Object) -> bool:
+    """Return whether a StatefulSet has created a claim, which need not have an owner."""
+    stem, _, ordinal = name_of(claim).rpartition("-")
+    templates = items(workload, "spec", "volumeClaimTemplates")
+    selector = dig(workload, "spec", "selector", "matchLabels") or {}
+    return (
+        namespace_of(workload) == namespace_of(claim)
+        and ordinal.isdigit()
+        and stem in (f"{name_of(each)}-{name_of(workload)}" for each in templates)
+        and selector.items() <= labels_of(claim).items()
+        and created_at(claim) >= created_at(workload)
+        and not _is_written_by_hand(claim)
+    )
+
+
+def foreign_content(
+    container: Object, objects: Collection[Object], own: Collection[str]
+) -> Object | None:
+    """Return somebody else's object in a namespace, or of a definition; ``own`` has UIDs."""
+    services = {(namespace_of(obj), name_of(obj)) for obj in objects if obj["kind"] == "Service"}
+    for obj in objects:
+        if uid_of(obj) in own or is_deleting(obj) or not _contains(container, obj):
+            continue
+        is_automatic = (obj["kind"], name_of(obj)) in IN_EVERY_NAMESPACE or obj["kind"] == "Lease"
+        if obj["kind"] == "Endpoints":
+            is_automatic = (namespace_of(obj), name_of(obj)) in services or (
+                "endpoints.kubernetes.io/managed-by" in labels_of(obj)
+            )
+        if not (is_automatic and not _is_written_by_hand(obj)) and not (
+            container["kind"] == "Namespace" and _is_generated(obj)
+        ):
+            return obj
+    return None
+
+
+def _contains(container: Object, obj: Object) -> bool:
+    if container["kind"] == "Namespace":
+        return namespace_of(obj) == name_of(container)
+    defined = dig(container, "spec", "group"), dig(container, "spec", "names", "kind")
+    return defined == (obj["apiVersion"].partition("/")[0], obj["kind"])
+
+
+def is_replaceable(obj: Object) -> bool:
+    """Return whether a controller replaces an object, so that deleting it is only a fault."""
+    controller = controller_of(obj)
+    if controller is None or controller["kind"] == "CronJob":
+        return False
+    if obj.get("kind") == CLAIM:
+        return False  # its replacement would be empty
+    return dig(obj, "status", "phase") not in ("Succeeded", "Failed")
+
+
+def foreign_loss(
+    obj: Object, objects: Collection[Object], created: Iterable[str], *, orphans: bool
+) -> Object | None:
+    """Return somebody else's object that would go if a test deleted ``obj``.
+
+    ``created`` has the UIDs of the test's objects.  With ``orphans``, the dependents stay.
+    """
+    own = with_derived(created, objects)
+    if uid_of(obj) not in own:
+        return obj
+    if obj["kind"] in CONTAINERS and (content := foreign_content(obj, objects, own)):
+        return content
+    going = set() if orphans else with_derived([uid_of(obj)], objects)
+    for other in objects:
+        owners = owners_of(other)
+        if owners and owners <= going and uid_of(other) not in own and not is_deleting(other):
+            return other
+    return None
+
+
+def label_of(obj: Object) -> str:
+    """Name an object in a message."""
+    return f"{obj['kind'].lower()}/{name_of(obj)}"
