@@ -27,10 +27,11 @@ from podwire.testing.backends.processes import RealTime
 from podwire.testing.blocks import block, check_switches
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import ClusterPrograms
+from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.calls import bind_call
-from podwire.testing.serving.host_health import HostProgram, showing_output
+from podwire.testing.serving.host_health import HostProgram, HostRecord, showing_output
 from podwire.testing.serving.host_replicas import (
     REPLICA_LABEL,
     create_replicas,
@@ -105,6 +106,7 @@ class ClusterHostPrograms(ClusterPrograms):
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
+        may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractAsyncContextManager[asyncio.subprocess.Process]: ...
 
@@ -123,6 +125,7 @@ class ClusterHostPrograms(ClusterPrograms):
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
+        may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractAsyncContextManager[dict[str, asyncio.subprocess.Process]]: ...
 
@@ -142,6 +145,7 @@ class ClusterHostPrograms(ClusterPrograms):
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
+        may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AsyncGenerator[asyncio.subprocess.Process | dict[str, asyncio.subprocess.Process]]:
         """Run a host command as a pod during an ``async with`` block.
@@ -166,6 +170,9 @@ class ClusterHostPrograms(ClusterPrograms):
         until it returns a true value, before the block starts and at the end of each ``chaos``
         block.  With ``restart=True``, a command that exits by itself starts again after a second.
 
+        The end of the block raises ``AssertionError`` if the command has exited with an error that
+        the test has not awaited.  ``may_fail`` permits an exit code, or a tuple of these.
+
         Raises ``PodwireError`` if the command exits before it listens or is ready, ``TimeoutError``
         if either takes longer than ``startup_timeout`` seconds (default 30), and ``UsageError`` if
         the command does not exist, or in virtual time.
@@ -175,9 +182,11 @@ class ClusterHostPrograms(ClusterPrograms):
         require_linux("Cluster.run()")
         check_switches(restart=restart)
         check_startup_timeout(startup_timeout)
+        expected = Expected.of(may_fail, "run")
         names = replica_names(name, replicas)
         async with contextlib.AsyncExitStack() as stack:
             root = stack.enter_context(tempfile.TemporaryDirectory(prefix="podwire-run-"))
+            watch = stack.enter_context(self._supervision.watching("run", expected))
             members = create_replicas(names, Path(root))
             commands = _checked_commands(argv, members, options)
             await self._check_name_is_free(name, namespace)
@@ -193,8 +202,8 @@ class ClusterHostPrograms(ClusterPrograms):
             keepers = _concurrent_stacks(stack, len(pods))
             programs = []
             for member, pod, command, keeper in zip(members, pods, commands, keepers, strict=True):
-                marker = Path(root, f".{pod.name}.stopped")
-                kept = host_programs.kept(pod, command, marker, restarts=bool(restart), **options)
+                run_log = Path(root, f".{pod.name}.runs")
+                kept = host_programs.kept(pod, command, run_log, restarts=bool(restart), **options)
                 process = await keeper.enter_async_context(kept)
                 program = HostProgram(
                     pod=pod,
@@ -205,10 +214,14 @@ class ClusterHostPrograms(ClusterPrograms):
                     ready=None if ready is None else bind_call(ready, [member]),
                     restarts=restart,
                     limit_s=startup_timeout or TIMEOUT_S,
-                    stop_marker=marker,
+                    run_log=run_log,
+                    supervision=self._supervision,
                 )
                 programs.append(program)
             await self._register(stack, programs, name if backend.ports else "")
+            for program in programs:
+                watch.add(HostRecord(program, self._machines, self._api.client))
+            await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             processes: dict[str, asyncio.subprocess.Process] = {
                 program.pod.name: program.handle for program in programs
             }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from podwire.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.base.cpython.collector import COLLECTOR
@@ -17,17 +17,19 @@ from podwire.testing.connection import Connection
 from podwire.testing.event_loop import running_loop
 from podwire.testing.given_file import GivenFile
 from podwire.testing.journal import Journal, is_failure
-from podwire.testing.known_exits import KnownExits
 from podwire.testing.observer import current_observer
 from podwire.testing.search.plan import ChaosPlan
+from podwire.testing.serving.supervision import Supervision
 from podwire.testing.shortcut_warning import ShortcutWarning
 from podwire.testing.stopped_loops import explain, stopped_replicas
+from podwire.testing.unawaited import reject_unused
 
 if TYPE_CHECKING:
     import asyncio
     from pathlib import Path
 
     from podwire.testing.backends.machines import Machines
+    from podwire.testing.known_exits import KnownExits
     from podwire.testing.objects import Objects
     from podwire.testing.serving.host_health import HostProgram
     from podwire.testing.serving.replica import Replica
@@ -73,14 +75,14 @@ class ClusterLifecycle:
         self._is_stopping = False
         # Fixtures, tests and a ``SyncCluster`` can each use the cluster on a loop of their own.
         self._connections: dict[asyncio.AbstractEventLoop, Connection] = {}
-        self._journal = Journal()
+        self._supervision = Supervision()
+        self._journal = Journal(self._supervision.faults)
         # The host names and Kubernetes names of the nodes that ``remove_node`` was called for.
         self._removed_nodes: set[str] = set()
         # The programs of the open ``serve`` blocks, by namespace, pod and node.
         self._served: dict[tuple[str, str, str], Replica] = {}
         # The programs of the open ``run`` blocks.
         self._host_programs: list[HostProgram] = []
-        self._known_exits = KnownExits()
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
@@ -88,12 +90,18 @@ class ClusterLifecycle:
         self._is_stopping = False
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
         self._dns_answers = False
-        self._known_exits = KnownExits()  # its pods get the same UIDs again
+        self._supervision = Supervision()  # its pods get the same UIDs and times again
+        self._journal.periods = self._supervision.faults
         await self._machines.start()
-        self._on_started()
+        try:
+            self._on_started()
+        except Warning:  # from ``-W error``
+            await self._machines.stop()
+            raise
         return self
 
-    async def __aexit__(self, *exc: object) -> None:
+    async def __aexit__(self, *exc: Any) -> None:
+        __tracebackhide__ = True
         try:
             if any(map(is_failure, exc)) and (observer := current_observer()):
                 await observer.on_failure(self)
@@ -106,6 +114,8 @@ class ClusterLifecycle:
                     await connection.close()
             finally:
                 await self._machines.stop()
+        self._supervision.raise_remaining(exc[1])
+        reject_unused(self._journal, exc[1])
 
     if not TYPE_CHECKING:
         __enter__ = reject_plain_with(
@@ -126,7 +136,11 @@ class ClusterLifecycle:
         """
         self._is_stopping = False
         self._real_time().start_now(outlive=outlive)
-        self._on_started()
+        try:
+            self._on_started()
+        except Warning:  # from ``-W error``
+            self._real_time().stop_now()
+            raise
         return self
 
     def begin(self) -> bool:
@@ -166,13 +180,22 @@ class ClusterLifecycle:
             self._on_stopping()
             machines.stop_now()
             self._connections = {}  # a later start needs a new client
+        self._supervision.raise_remaining(sys.exception())
+        reject_unused(self._journal, sys.exception())
 
     def _share_programs(self, other: ClusterLifecycle) -> None:
         """Let faults know the programs of another object that is attached to the same cluster."""
         self._served, self._host_programs = other._served, other._host_programs
+        self._supervision.share(other._supervision)
+        self._journal.periods = self._supervision.faults
+
+    @property
+    def _known_exits(self) -> KnownExits:
+        return self._supervision.known_exits
 
     def _on_stopping(self) -> None:
         self._is_stopping = True
+        self._supervision.stop()
         if observer := current_observer():
             observer.on_stopping(self)
 

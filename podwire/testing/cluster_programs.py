@@ -15,7 +15,6 @@ from podwire.cluster.client.program_pods import (
     target_port,
 )
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.informer import Informer
@@ -32,11 +31,14 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.chosen_network import ChosenNetwork
 from podwire.testing.blocks import block
 from podwire.testing.cluster_objects import TIMEOUT_S, ClusterObjects
+from podwire.testing.instances.verdict import Expected
 from podwire.testing.serving.call_pods import CallPods, locate
 from podwire.testing.serving.calls import bind_call, call_in_pod
 from podwire.testing.serving.host_access import Forwarder
+from podwire.testing.serving.host_health import last_output
 from podwire.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
 from podwire.testing.serving.network.hooks import intercepting
+from podwire.testing.serving.network.processes import program_names
 from podwire.testing.serving.process import check_startup_timeout
 from podwire.testing.serving.programs import check_program
 from podwire.testing.serving.replica import Replica
@@ -54,6 +56,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.testing.history.recorder import History
+    from podwire.testing.instances.verdict import MayFail
     from podwire.testing.serving.programs import Program
 
 T = TypeVar("T")
@@ -92,6 +95,8 @@ class ClusterPrograms(ClusterObjects):
         pre_stop: int = 0,
         service_account: str = "",
         startup_timeout: float | None = None,
+        may_fail: MayFail = (),
+        allow_programs: Sequence[str] = (),
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
@@ -110,6 +115,11 @@ class ClusterPrograms(ClusterObjects):
         SIGTERM after ``pre_stop`` seconds, and SIGKILL after ``grace_period`` seconds.  The code
         has the in-cluster configuration of ``service_account``.
 
+        The end of the block raises a failed assertion of the code, a rejected call, and an exit
+        with an error.  ``may_fail`` permits such failures: it is an exception class, an exit code,
+        or a tuple of these.  The code may start only the host's programs in ``allow_programs``,
+        such as ``["git"]``.  They run outside the pod, without a kubeconfig.
+
         The block starts when all nodes can reach the application.  Raises the error of a failed
         startup, ``UsageError`` for an unsupported ``program`` or if native code listens on
         ``port``, ``ApiError`` if a pod already exists, and ``TimeoutError`` if a pod is not
@@ -120,12 +130,15 @@ class ClusterPrograms(ClusterObjects):
         wanted = Manifests(
             kind, name, namespace, port, replicas, grace_period, pre_stop, service_account
         )
+        expected = Expected.of(may_fail, "serve")
+        allowed = program_names(allow_programs)
         check_startup_timeout(startup_timeout)
         check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
         if service_account and kind != "Pod":  # only its controller would see the error
             async with advised(self._api, namespace):
                 await client.get(SERVICEACCOUNTS, namespace, service_account)
         async with contextlib.AsyncExitStack() as stack:
+            watch = stack.enter_context(self._supervision.watching("serve", expected))
             stack.callback(self._chaos.teardown.end)
             await self._check_name_is_free(name, namespace)
             service = await self._service_for(stack, wanted)
@@ -144,9 +157,10 @@ class ClusterPrograms(ClusterObjects):
                 self._machines,
                 client,
                 startup_timeout_s=startup_timeout,
+                allowed_programs=allowed,
             )
             stack.enter_context(intercepting(client.config.server))
-            served = Replicas(program, create, self._served)
+            served = Replicas(program, create, self._served, watch)
             await stack.enter_async_context(served.running(pods, later))
             for pod in pods:
                 own = pod["metadata"]["name"]
@@ -155,8 +169,12 @@ class ClusterPrograms(ClusterObjects):
                 if port is not None:
                     await self._until_forwarded(name, namespace, own, pod_ips(pod))
                     served.check_servable()
+            await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             stack.callback(self._chaos.teardown.begin)
             yield
+
+    async def _last_output(self, namespace: str, pod: str) -> str:
+        return await last_output(self._machines, self._api.client, namespace, pod)
 
     async def _check_name_is_free(self, name: str, namespace: str) -> None:
         """Raise UsageError if a program would share traffic with an attached cluster's pods."""
@@ -219,7 +237,7 @@ class ClusterPrograms(ClusterObjects):
 
     async def _remove_dependents(self, namespace: str, selector: str) -> None:
         """Delete a workload's pods immediately; the garbage collector grants a grace period."""
-        for resource in (REPLICASETS, PODS):
+        for resource in () if self._is_stopping else (REPLICASETS, PODS):
             found = await self._api.client.list(resource, namespace, label_selector=selector)
             for each in found.items:
                 await self._remove(resource, namespace, each["metadata"]["name"])
@@ -275,6 +293,8 @@ class ClusterPrograms(ClusterObjects):
         pod: str = "",
         node: str = "",
         namespace: str = "default",
+        may_fail: MayFail = (),
+        allow_programs: Sequence[str] = (),
     ) -> T:
         """Run a coroutine function once inside a pod, and return its result.
 
@@ -286,8 +306,13 @@ class ClusterPrograms(ClusterObjects):
         created until its last call returns.  ``chaos`` treats it like the pod of a session.
 
         Raises the function's exception, ``UsageError`` if it is not a coroutine function, and
-        ``PodwireError`` if the pod crashes or is deleted before the function returns.
+        ``PodwireError`` if the pod crashes or is deleted before the function returns.  Also raises
+        a rejected call that the function has caught, and a failed assertion of its tasks and
+        threads, unless ``may_fail`` names that exception.  ``allow_programs`` is the same as for
+        ``serve``.
         """
+        expected = Expected.of(may_fail, "call")
+        allowed = program_names(allow_programs)
         bound: Callable[[], Awaitable[T]] = bind_call(function, args)
         wanted = pod or self._free_caller_name(namespace)
         namespace, name = await locate(self._machines, self._api.client, wanted, namespace)
@@ -297,7 +322,10 @@ class ClusterPrograms(ClusterObjects):
             assert running is not None
             if node and running["spec"]["nodeName"] != self._machines.node_name(node):
                 raise UsageError(f"call: pod/{name} exists, but not on {node}; omit pod= or node=")
-            return await call_in_pod(self._machines, self._api.client, running, bound)
+            with self._supervision.watching("call", expected) as watch:
+                return await call_in_pod(
+                    self._machines, self._api.client, running, bound, watch, allowed
+                )
 
     @functools.cached_property
     def _call_pods(self) -> CallPods:
@@ -336,9 +364,9 @@ class ClusterPrograms(ClusterObjects):
         stack.callback(self._chaos.client_pods.remove, (namespace, name))
         if (found := await self._find(PODS, namespace, name)) is None:
             if name in self.nodes and not node and wanted is not DEFAULT_CLIENT:
-                issue_warning(
-                    f"pod={name!r} is the name of a node, but creates a pod that can run on any "
-                    f"node; pass node={name!r} instead",
+                raise UsageError(
+                    f"pod={name!r} is the name of a node, but would create a pod that can run on "
+                    f"any node; pass node={name!r} instead"
                 )
             new = self._pod(name, namespace, {LABEL: name}, node or self._chaos.spared_node)
             try:
@@ -480,7 +508,7 @@ class ClusterPrograms(ClusterObjects):
             await until_served(self._api.client, self._machines, DNS_NAMESPACE, DNS_SERVICE)
 
     async def _remove(self, resource: Resource, namespace: str, name: str) -> None:
-        if self._chaos.skips_deletion():
+        if self._is_stopping or self._chaos.skips_deletion():
             return
         with contextlib.suppress(ApiError):
             await self._api.client.delete(resource, namespace, name, grace_period_s=0)

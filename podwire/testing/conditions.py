@@ -58,7 +58,10 @@ def concerns_exit(condition: str) -> bool:
     kind, _, rest = condition.lower().partition("=")
     if kind == "condition":
         return rest.endswith("=false")
-    return any(field in rest for field in ("phase", "terminated", "ready"))
+    if rest.endswith(("=running", "=true")):
+        return False
+    fields = ("phase", "terminated", "ready", "restartcount", "waiting", "laststate")
+    return any(field in rest for field in fields)
 
 
 def _status_of(obj: Mapping[str, Any] | None, condition: str) -> str:

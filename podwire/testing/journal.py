@@ -10,6 +10,7 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.faults.count_display import describe_count
+from podwire.testing.instances.verdict import DESTRUCTION_AFTERMATH_S, Period
 from podwire.testing.messages.timescale import Block, Timescale
 
 if TYPE_CHECKING:
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 MAX_ENTRIES: Final = 1000
 # Of each component, with --podwire-logs.
 MAX_LOG_LINES: Final = 200
+# A fault that happens once is recorded when it is complete, up to this long after its first effect.
+ACTION_S: Final = 1.0
 
 
 def cluster_time() -> float:
@@ -34,7 +37,9 @@ def cluster_time() -> float:
 class Journal:
     """The faults that were injected and healed, and the cluster's state at the last exception."""
 
-    def __init__(self) -> None:
+    def __init__(self, periods: deque[Period] | None = None) -> None:
+        """``periods`` receives the times at which faults can excuse the exits of programs."""
+        self.periods = deque[Period](maxlen=MAX_ENTRIES) if periods is None else periods
         # The Unix time and the API server's revision at the start of the test.
         self.started_at = 0.0
         self.revision = 0
@@ -77,6 +82,8 @@ class Journal:
     def add(self, text: str, at: float | None = None) -> None:
         """Record a fault that happens once, by default at the current time."""
         at = at or cluster_time()
+        loop_time = asyncio.get_running_loop().time() - (cluster_time() - at)
+        self.periods.append(Period(loop_time - ACTION_S, loop_time, DESTRUCTION_AFTERMATH_S))
         self._add_line(text, at, begins_fault=True)
         self.spans.append([at, at])
         self.described_spans.append((text.removeprefix("fault: "), self.spans[-1]))
@@ -103,12 +110,14 @@ class Journal:
         self.add(f"fault: {text}", began_at)
         span = self.spans[-1]
         span[1] = math.inf
+        period = self.periods[-1] = Period(self.periods[-1].ended_at)
         if kills:
             self.kills.append(self.entries[-1][0])
         try:
             yield
         finally:
             span[1] = cluster_time()
+            period.heal(period.began_at + span[1] - span[0], is_destructive=kills)
             matched = f"; it {describe_count(count(), is_active=False)}" if count else ""
             self._add_line(f"healed: {text}", span[1], note=matched)
 

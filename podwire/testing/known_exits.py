@@ -1,13 +1,15 @@
-"""Records which exits of its programs a test knows of, so that ``chaos()`` accepts them.
+"""Records which exits of its programs a test knows of, which excuses them.
 
 A test has *awaited* an exit if it has waited for the program's end.  It has only *seen* one if it
-has received a status with the exit code: it may have been polling, or looking for something else.
+has received a status with the exit code.  That counts as polling if the exit is final.
 """
 
 from __future__ import annotations
 
+import asyncio
+import math
 from asyncio.subprocess import Process
-from enum import IntEnum
+from enum import Enum
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.objects import dig
@@ -17,19 +19,18 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# Far more containers than fail in one ``chaos()`` block; the oldest are forgotten.
+# Far more containers than fail in one test; the oldest are forgotten.
 MAX_EXITS: Final = 10_000
 # Success, and the codes after SIGINT and SIGTERM, with which a test stops a program.
 REQUESTED_CODES: Final = (0, 130, 143)
 EXIT_KILLED: Final = 137
 
 
-class Awareness(IntEnum):
-    """What a test knows of an exit."""
+class Awareness(Enum):
+    """How a test has learned of an exit."""
 
-    UNNOTICED = 0
-    SEEN = 1
-    AWAITED = 2
+    SEEN = "seen"
+    AWAITED = "awaited"
 
 
 def is_error(end: Object) -> bool:
@@ -48,19 +49,29 @@ class KnownExits:
     """The failed containers in the pods that a test has received."""
 
     def __init__(self) -> None:
-        # By the pod's UID and the container's name.
-        self._known: dict[tuple[str, str], Awareness] = {}
+        # When the test last learned of an exit, by the pod's UID and the container's name.
+        self._known: dict[str, dict[str, float]] = {}
 
     def note(self, pod: Object, awareness: Awareness) -> None:
         """Record the containers that have failed in a pod."""
-        for container, _ in failed_containers(pod):
-            self._known[pod["metadata"]["uid"], container] = max(awareness, self.of(pod, container))
-            if len(self._known) > MAX_EXITS:
-                del self._known[next(iter(self._known))]
+        has_failed = dig(pod, "status", "phase") == "Failed"
+        is_final = has_failed or pod["spec"].get("restartPolicy") == "Never"
+        if awareness is Awareness.SEEN and not is_final:
+            return
+        for status in dig(pod, "status", "containerStatuses") or ():
+            if any(dig(status, key, "terminated", "exitCode") for key in ("state", "lastState")):
+                known = self._known.setdefault(pod["metadata"]["uid"], {})
+                known[status["name"]] = asyncio.get_running_loop().time()
+        if len(self._known) > MAX_EXITS:
+            del self._known[next(iter(self._known))]
 
-    def of(self, pod: Object, container: str) -> Awareness:
-        """Return what the test knows of a container's exit."""
-        return self._known.get((pod["metadata"]["uid"], container), Awareness.UNNOTICED)
+    def awaited_at(self, uid: str) -> float:
+        """Return the event loop's time until which the test knows of the exits of a pod."""
+        return max(self._known.get(uid, {}).values(), default=-math.inf)
+
+    def has(self, pod: Object, container: str) -> bool:
+        """Return whether the test knows of a container's exit."""
+        return container in self._known.get(pod["metadata"]["uid"], ())
 
 
 class ObservedProcess(Process):
@@ -68,18 +79,17 @@ class ObservedProcess(Process):
 
     def __init__(self, process: Process) -> None:
         vars(self).update(vars(process))
-        self.awareness = Awareness.UNNOTICED
+        self.is_awaited = False
 
     @property
     def returncode(self) -> int | None:
         """The exit code, or None while the process runs."""
         code = super().returncode
-        if code is not None:
-            self.awareness = max(self.awareness, Awareness.SEEN)
+        self.is_awaited |= code is not None
         return code
 
     async def wait(self) -> int:
         """Wait for the exit, and return its code; ``communicate`` also ends with this call."""
         code = await super().wait()
-        self.awareness = Awareness.AWAITED
+        self.is_awaited = True
         return code

@@ -348,6 +348,8 @@ class SyncMethods:
         pre_stop: int = 0,
         service_account: str = "",
         startup_timeout: float | None = None,
+        may_fail: MayFail = (),
+        allow_programs: Sequence[str] = (),
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 
@@ -358,6 +360,8 @@ class SyncMethods:
         pod: str = "",
         node: str = "",
         namespace: str = "default",
+        may_fail: MayFail = (),
+        allow_programs: Sequence[str] = (),
     ) -> T:
         """Run a coroutine function once inside a pod, and return its result.  See ``Cluster.call``."""
 
@@ -379,6 +383,7 @@ class SyncMethods:
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
+        may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractContextManager[SyncProcess]:
         """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
@@ -398,6 +403,7 @@ class SyncMethods:
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
+        may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractContextManager[dict[str, SyncProcess]]:
         """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""

@@ -69,9 +69,16 @@ class Keeper:
     """Runs one program until it exits by itself, or its pod or the cluster is gone."""
 
     def __init__(
-        self, pod: Pod, argv: Sequence[str], env: Mapping[str, str], *, restarts: bool = False
+        self,
+        pod: Pod,
+        argv: Sequence[str],
+        env: Mapping[str, str],
+        *,
+        restarts: bool = False,
+        run_log: Path | None = None,
     ) -> None:
-        self._pod = pod
+        """``run_log`` receives a line of JSON for each start and each end of the program."""
+        self._pod, self._run_log = pod, run_log
         self._argv = argv
         self._env = without_proxies(env, "run")
         self._restarts = restarts
@@ -79,6 +86,8 @@ class Keeper:
         self._child = 0
         self._output: Output | None = None
         self._code = EXIT_KILLED
+        # The time and the code of the last run's exit, unless a signal or the cluster caused it.
+        self._own_exit: tuple[float, int] | None = None
         # The last signal that asked the program or the keeper to end.
         self._ending = 0
         self._lost = ""
@@ -87,11 +96,6 @@ class Keeper:
     def node(self) -> str:
         """The node of the pod."""
         return self._connection.node
-
-    @property
-    def was_stopped(self) -> bool:
-        """Whether a signal to the keeper has requested the program's exit."""
-        return bool(self._ending)
 
     def _join(self) -> tuple[Connection, Joined]:
         """Join the pod as soon as it has a network."""
@@ -198,14 +202,37 @@ class Keeper:
 
     def _run_once(self) -> bool:
         """Run the program when the kubelet starts it; returns whether the cluster has ended it."""
-        connection = self._connection
-        connection.send(offer=True)
+        self._connection.send(offer=True)
         start = self._expect("start")
+        self._log_run(time.monotonic(), None, is_start=True)
+        self._own_exit = None
+        try:
+            was_killed = self._run_and_report(start)
+            if was_killed:
+                self._own_exit = None
+            return was_killed
+        except _LostError:
+            self._own_exit = None
+            raise
+        finally:
+            self._log_run(*(self._own_exit or (time.monotonic(), None)), is_start=False)
+
+    def _log_run(self, at: float, code: int | None, *, is_start: bool) -> None:
+        """Record a start or an end; only an exit that nothing has requested has a ``code``."""
+        if self._run_log is not None:
+            # The test's directory may be gone.
+            with contextlib.suppress(OSError), self._run_log.open("a") as file:
+                file.write(json.dumps({"at": at, "is_start": is_start, "code": code}) + "\n")
+
+    def _run_and_report(self, start: Mapping[str, Any]) -> bool:
+        connection = self._connection
         output = self._output = Output(
             lambda stream, data: connection.send(stream=stream, data=data)
         )
         try:
             self._run_program(start, output)
+            if not self._ending:
+                self._own_exit = time.monotonic(), self._code
         finally:
             self._output = None
             output.close()
@@ -353,20 +380,17 @@ def _is_over(pod: Pod) -> bool:
 def main() -> int:
     """The keeper of ``Cluster.run``.
 
-    The arguments are PODWIRE_HOME, a ``Pod``, whether to restart the command, a file to create if
-    a signal stops the keeper, and the command.
+    The arguments are PODWIRE_HOME, a ``Pod``, whether to restart the command, the file that
+    lists its runs, and the command.
     """
-    home, pod, restarts, stop_marker, *argv = sys.argv[1:]
+    home, pod, restarts, run_log, *argv = sys.argv[1:]
     hide_wrappers()
     env = dict(os.environ)
     os.environ["PODWIRE_HOME"] = home
     try:
-        keeper = Keeper(Pod(*json.loads(pod)), argv, env, restarts=json.loads(restarts))
-        code = keeper.run()
+        return Keeper(
+            Pod(*json.loads(pod)), argv, env, restarts=json.loads(restarts), run_log=Path(run_log)
+        ).run()
     except PodwireError as error:
         print(f"podwire run: {error}", file=sys.stderr)
         return 1
-    if keeper.was_stopped:
-        with contextlib.suppress(OSError):  # the test's directory may be gone
-            Path(stop_marker).touch()
-    return code

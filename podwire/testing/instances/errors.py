@@ -1,7 +1,8 @@
-"""Records the errors of served code that no caller sees, and reports them to the test."""
+"""Records the errors of served code that no caller sees."""
 
 from __future__ import annotations
 
+import itertools
 import sysconfig
 import traceback
 from pathlib import Path
@@ -13,11 +14,11 @@ from podwire.emulator.base.user_warnings import PodwireWarning, issue_warning
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# Of one program; a repeated error counts once, and the first fatal one is always kept.
+# Of one program: its warnings, and its failures of each type.  A repetition counts once.
 MAX_ERRORS: Final = 20
 # Above this number of failed tasks that nothing has awaited, they count as unhandled.
 MAX_FAILED_TASKS: Final = 1000
-# The innermost frames that the report of a rejected call shows.
+# The innermost frames that are shown of a rejected call, and in a report.
 MAX_FRAMES: Final = 12
 LIBRARIES: Final = (
     *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
@@ -25,6 +26,7 @@ LIBRARIES: Final = (
     f"{Path(IMPORT_ROOT) / 'podwire'}/",
     "podwire/emulator/",  # in tracebacks, the compiled modules have relative paths
 )
+_LOOP_FILE: Final = "/asyncio/events.py"
 # Each of these lists receives the errors of the ``serve`` blocks that exit.
 COLLECTORS: Final[list[list[ServedError]]] = []
 
@@ -45,31 +47,36 @@ class ServedError(NamedTuple):
 class ErrorLog:
     """The errors of the program in one pod; any thread may add to it."""
 
-    def __init__(
-        self, pod: str = "", on_exception: Callable[[BaseException], object] = lambda _: None
-    ) -> None:
+    def __init__(self, pod: str = "") -> None:
         self._pod = pod
-        self._on_exception = on_exception
-        self._entries: list[ServedError] = []
+        # Each of these receives every exception.
+        self.listeners: list[Callable[[BaseException], object]] = []
+        # The failed assertions and rejected calls by their place, each with a text about it.
+        self.failures: dict[str, tuple[BaseException, str]] = {}
+        self.warnings: list[str] = []
         self._failed_tasks: list[Any] = []
 
     def add_exception(self, error: BaseException) -> None:
-        """Record an exception that has been raised."""
-        text = f"Exception in pod {self._pod}:\n{''.join(traceback.format_exception(error))}"
-        self._add(ServedError(failure_of(error), text, error, bool(_failed_assertions(error))))
-        self._on_exception(error)
+        """Record an exception that has been raised; only an assertion is a failure."""
+        for each in failed_assertions(error):
+            self._add_failure(failure_of(each), each, "")
+        for listener in self.listeners:
+            listener(error)
 
     def add_rejection(self, error: Exception) -> None:
         """Record the error for a call that is being rejected, which its caller may swallow."""
-        stack = traceback.format_stack()[:-1]
-        text = f"Rejected call in pod {self._pod}: {error}\n{''.join(stack[-MAX_FRAMES:])}"
+        # The frames outside the event loop are the test's.
+        frames = traceback.extract_stack()[-2::-1]
+        own = [*itertools.takewhile(lambda each: not each.filename.endswith(_LOOP_FILE), frames)]
         # Libraries probe the host while they are imported, as urllib3 does for IPv6.
-        is_probe = any("<frozen importlib" in each for each in stack)
-        self._add(ServedError(str(error), text, error, is_fatal=not is_probe))
+        if not any(each.filename.startswith("<frozen importlib") for each in own):
+            stack = "".join(traceback.format_list(own[:MAX_FRAMES][::-1])).rstrip()
+            self._add_failure(str(error), error, f"Rejected call in pod {self._pod}:\n{stack}")
 
-    def add_warning(self, text: str, place: str = "") -> None:
-        """Record a warning; those with the same ``place``, or else text, count once."""
-        self._add(ServedError(place or text, text, ServedCodeWarning(text), is_fatal=False))
+    def add_warning(self, text: str) -> None:
+        """Record a warning, which the end of the block issues."""
+        if text not in self.warnings and len(self.warnings) < MAX_ERRORS:
+            self.warnings.append(text)
 
     def add_failed_task(self, task: Any) -> None:
         """Record a task's exception, unless the program retrieves it before ``settle``."""
@@ -83,18 +90,10 @@ class ErrorLog:
             if (task := self._failed_tasks.pop(0))._log_traceback:
                 self.add_exception(task.exception())
 
-    def _add(self, new: ServedError) -> None:
-        known = [each for each in self._entries if each.is_fatal or not new.is_fatal]
-        is_new = all(each.error is not new.error and each.place != new.place for each in known)
-        if is_new and len(known) < MAX_ERRORS:
-            self._entries.append(new)
-
-    def report(self) -> None:
-        """Warn of the errors, and pass them to the collectors."""
-        for each in self._entries:
-            warn(each.text)
-        for collector in COLLECTORS:
-            collector += self._entries
+    def _add_failure(self, place: str, error: BaseException, text: str) -> None:
+        # Expected failures must not crowd out the others.
+        if sum(type(each) is type(error) for each, _ in [*self.failures.values()]) < MAX_ERRORS:
+            self.failures.setdefault(place, (error, text))
 
 
 def is_installed(filename: str) -> bool:
@@ -125,16 +124,29 @@ def causes_of(error: BaseException) -> list[BaseException]:
     return causes
 
 
-def _failed_assertions(error: BaseException) -> list[BaseException]:
+def is_assertion_type(kind: type[BaseException]) -> bool:
+    """Return whether an exception is that of an assertion, or of ``pytest.fail``."""
+    return issubclass(kind, AssertionError) or _is_pytest_failure(kind)
+
+
+def _is_pytest_failure(kind: type[BaseException]) -> bool:
+    return kind.__name__ == "Failed" and not issubclass(kind, Exception)
+
+
+def failed_assertions(error: BaseException) -> list[BaseException]:
     """Return the failed assertions and calls of ``pytest.fail`` that led to an exception."""
-    causes = causes_of(error)
-    return [e for e in causes if isinstance(e, AssertionError) or type(e).__name__ == "Failed"]
+    return [each for each in causes_of(error) if is_assertion_type(type(each))]
 
 
 def has_users_assertion(error: BaseException) -> bool:
     """Return whether an assertion of the code under test failed, rather than a library's."""
-    stacks = (traceback.extract_tb(each.__traceback__) for each in _failed_assertions(error))
-    return any(stack and is_users(stack[-1].filename) for stack in stacks)
+    for each in failed_assertions(error):
+        files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(each.__traceback__)]
+        # The assertions of mocks and of ``TestCase`` raise on behalf of their caller.
+        files = [file for file in files if "/unittest/" not in file]
+        if _is_pytest_failure(type(each)) or (files and is_users(files[-1])):
+            return True
+    return False
 
 
 def warn(text: str) -> None:

@@ -79,9 +79,9 @@ class Instance:
         default=lambda error: None, repr=False, kw_only=True
     )
     # Hears of each port of the host on which its native code is about to listen, with the library's
-    # name, and returns whether it may; any thread may call it.
-    allows_native_server: Callable[[str, int], bool] = field(
-        default=lambda library, port: True, repr=False, kw_only=True
+    # name; any thread may call it.
+    allows_native_server: Callable[[str, int], None] = field(
+        default=lambda library, port: None, repr=False, kw_only=True
     )
     # The programs of the host that it may start.
     allowed_programs: frozenset[str] = field(default=frozenset(), kw_only=True)
@@ -123,6 +123,8 @@ class Instance:
     main_thread: threading.Thread | None = field(default=None, repr=False)
     # What a signal handler has raised, until that thread has received it.
     interruption: BaseException | None = field(default=None, repr=False)
+    # The exception that ends the program, which may be SystemExit.
+    fatal_error: BaseException | None = field(default=None, repr=False)
     # Whether its application shuts down because of SIGTERM.
     is_terminating: bool = False
     # The container's variables that hide the host's, and the files of its service account.

@@ -12,7 +12,7 @@ from podwire.diagnosis.core.diffs.layout import remedy_lines
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.phrases import without_middle
 from podwire.emulator.base.text.printable import printable
-from podwire.testing.journal import MAX_LOG_LINES, Journal
+from podwire.testing.journal import MAX_LOG_LINES, Journal, cluster_time
 from podwire.testing.report.cleanup import lasting_findings
 from podwire.testing.report.containers import not_ready
 from podwire.testing.report.drops import dropped, name_finder, versions
@@ -59,7 +59,8 @@ async def sections(
         "faults": lambda: _first(now.faults),
         "dropped packets": lambda: dropped(seen, scale),
         "container logs": lambda: _container_logs(seen),
-        "recent events and fault timeline": lambda: _timeline(journal, seen, scale),
+        "exceptions in served code": lambda: _exceptions(cluster),
+        "recent events and fault timeline": lambda: _timeline(cluster, seen, scale),
         MESSAGES: lambda: _messages(journal, seen, scale, save),
         "missing from this report": lambda: _first([*dict.fromkeys(now.gaps)]),
     }
@@ -129,9 +130,18 @@ def _container_logs(observations: list[Observation]) -> Iterator[str]:
             yield from (f"  {line}" for line in text.splitlines()[-MAX_LINES:] or ["(no output)"])
 
 
-def _timeline(journal: Journal, observations: list[Observation], scale: Timescale) -> list[str]:
+def _exceptions(cluster: Cluster) -> list[str]:
+    return "\n".join([*cluster._supervision.exceptions.values()]).splitlines()
+
+
+def _timeline(cluster: Cluster, observations: list[Observation], scale: Timescale) -> list[str]:
     events = {each["metadata"]["uid"]: each for each in versions(observations, "Event")}
-    return timeline(journal, events.values(), versions(observations, "Pod"), scale)
+    offset = cluster_time() - asyncio.get_running_loop().time()
+    teardowns = {
+        uid: each._replace(at=each.at + offset) for uid, each in [*cluster._supervision.teardowns]
+    }
+    pods = versions(observations, "Pod")
+    return timeline(cluster._journal, events.values(), pods, scale, teardowns)
 
 
 def _messages(

@@ -39,7 +39,8 @@ async def begin(
     In virtual time, ``logs`` keeps the components' log lines, and ``messages`` records the messages
     between pods.
     """
-    journal = cluster._journal = Journal()
+    journal = cluster._journal = Journal(cluster._supervision.faults)
+    cluster._supervision.exceptions.clear()
     machines = cluster._machines
     _observe_errors(cluster)
     if logs and (world := getattr(asyncio.get_running_loop(), "world", None)) is not None:
@@ -69,6 +70,7 @@ def begin_period(cluster: Cluster, *, is_virtual: bool = False) -> None:
     """
     if not is_virtual:
         _observe_errors(cluster)
+    cluster._supervision.exceptions.clear()
     cluster._journal.begin_period(cluster_time() if is_virtual else time.time())
 
 

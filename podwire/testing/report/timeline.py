@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.diagnosis.core.views.objects import label
@@ -10,11 +11,12 @@ from podwire.emulator.kube.client.meta import parse_time
 from podwire.testing.report.containers import exit_of, statuses
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.testing.journal import Journal
     from podwire.testing.messages.timescale import Timescale
+    from podwire.testing.serving.supervision import Teardown
 
 # Of each: faults that began or ended, and everything else.
 MAX_FAULTS: Final = 40
@@ -24,6 +26,7 @@ MIN_TIME_WIDTH: Final = 8
 STARTUP_S: Final = 5.0
 # Events of type Normal that are not routine.
 NOTABLE: Final = frozenset(("NodeNotReady", "TaintManagerEviction", "Preempted", "SandboxChanged"))
+NO_TEARDOWNS: Final[Mapping[str, Teardown]] = MappingProxyType({})
 
 
 class _Entry(NamedTuple):
@@ -36,19 +39,29 @@ class _Entry(NamedTuple):
 
 
 def timeline(
-    journal: Journal, events: Iterable[Object], pods: Iterable[Object], scale: Timescale
+    journal: Journal,
+    events: Iterable[Object],
+    pods: Iterable[Object],
+    scale: Timescale,
+    teardowns: Mapping[str, Teardown] = NO_TEARDOWNS,
 ) -> list[str]:
-    """Return the lines in order; ``pods`` may have several versions of each pod."""
+    """Return the lines in order; ``pods`` may have several versions of each pod.
+
+    ``teardowns`` has Unix times, by the UID of a pod.  What follows them is omitted.
+    """
     own = [*journal.entries]
     omitted = journal.added - len(own)
 
     # The API truncates times to seconds.  Within a second, a container's runs give the order.
     ranks = {
         each: math.inf if each.kind == "back-off" else -1
-        for each in _events(events, scale, journal.revision)
+        for each in _events(events, scale, journal.revision, teardowns)
     }
-    for entry, rank in _exits(pods, scale.start):
-        ranks[entry] = min(rank, ranks.get(entry, rank))
+    for pod in pods:
+        end = teardowns.get(pod["metadata"].get("uid", ""))
+        for entry, rank in _exits(pod, scale.start):
+            if end is None or entry.at < int(end.at) or rank < end.earlier_events:
+                ranks[entry] = min(rank, ranks.get(entry, rank))
     others = sorted(ranks, key=lambda each: (each.at, ranks[each], f"{each.about}: {each.text}"))
     omitted += max(0, len(own) - MAX_FAULTS) + max(0, len(others) - MAX_EVENTS)
     kept = own[-MAX_FAULTS:]
@@ -69,7 +82,9 @@ def timeline(
     return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
 
 
-def _events(events: Iterable[Object], scale: Timescale, revision: int) -> Iterator[_Entry]:
+def _events(
+    events: Iterable[Object], scale: Timescale, revision: int, teardowns: Mapping[str, Teardown]
+) -> Iterator[_Entry]:
     start = scale.start
     for event in events:
         if event.get("type") != "Warning" and event.get("reason") not in NOTABLE:
@@ -80,6 +95,11 @@ def _events(events: Iterable[Object], scale: Timescale, revision: int) -> Iterat
         first, about = parse_time(event.get("firstTimestamp")) or last, event["involvedObject"]
         if f'pods "{about.get("name")}" not found' in event.get("message", ""):
             continue  # the kubelet has not yet learned that the pod was deleted
+        if (end := teardowns.get(about.get("uid", ""))) is not None:
+            # Within the teardown's second, an event can be the effect of an earlier exit.
+            was_running = end.earlier_events % 2 == 1
+            if first > end.at or (first == int(end.at) and was_running):
+                continue
         is_starting = about.get("namespace") == "kube-system" and last < start + STARTUP_S
         if is_starting and event.get("reason") == "Unhealthy" and not revision:
             continue
@@ -93,20 +113,19 @@ def _events(events: Iterable[Object], scale: Timescale, revision: int) -> Iterat
         yield _Entry(at, name, text, "back-off" if is_back_off else "event")
 
 
-def _exits(pods: Iterable[Object], start: float) -> Iterator[tuple[_Entry, int]]:
+def _exits(pod: Object, start: float) -> Iterator[tuple[_Entry, int]]:
     """Yield exits and restarts, each with its position in the life of its container."""
-    for pod in pods:
-        for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
-            name, where = f"pod/{label(pod)}", f"container {each['name']}"
-            count = each.get("restartCount") or 0
-            for state in ("state", "lastState"):
-                ended = exit_of(each, state, start)
-                if ended and (ended["exitCode"] or state == "lastState"):
-                    text = f"{where} exited with code {ended['exitCode']}"
-                    is_last = state == "state" or "waiting" in (each.get("state") or {})
-                    entry = _Entry(parse_time(ended["finishedAt"]), name, text, "exit")
-                    yield entry, 2 * count + (1 if is_last else -1)
-            running = (each.get("state") or {}).get("running") or {}
-            at = parse_time(running.get("startedAt"))
-            if count and at >= int(start):
-                yield _Entry(at, name, f"{where} restarted (restart {count})", "restart"), 2 * count
+    for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
+        name, where = f"pod/{label(pod)}", f"container {each['name']}"
+        count = each.get("restartCount") or 0
+        for state in ("state", "lastState"):
+            ended = exit_of(each, state, start)
+            if ended and (ended["exitCode"] or state == "lastState"):
+                text = f"{where} exited with code {ended['exitCode']}"
+                is_last = state == "state" or "waiting" in (each.get("state") or {})
+                entry = _Entry(parse_time(ended["finishedAt"]), name, text, "exit")
+                yield entry, 2 * count + (1 if is_last else -1)
+        running = (each.get("state") or {}).get("running") or {}
+        at = parse_time(running.get("startedAt"))
+        if count and at >= int(start):
+            yield _Entry(at, name, f"{where} restarted (restart {count})", "restart"), 2 * count

@@ -46,7 +46,7 @@ class ClusterChaos(ClusterFaults):
 
         Raises ``UsageError`` for an unknown target or fault, or inside another ``chaos`` block, and
         ``TimeoutError`` if a pod or a BGP session does not recover.  Raises ``PodwireError`` if a
-        program that nothing restarts has exited with an error, although no fault killed it.
+        container of a pod that nothing restarts has failed, although no fault killed it.
         """
         from podwire.testing.search.chaos import chaos
         from podwire.testing.search.core.arguments import read_arguments

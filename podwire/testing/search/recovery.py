@@ -10,22 +10,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.faults.disruptions import has_ended, rollout_obstacle, workload_of
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import is_true
-from podwire.emulator.kube.client.meta import is_deleting
+from podwire.emulator.kube.client.meta import controller_of, is_deleting
 from podwire.emulator.kube.client.pod_references import KINDS
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
 from podwire.testing.conditions import is_ready
-from podwire.testing.search.exits import MAX_STABLE_S, Exits, warn_of_failed_pods
+from podwire.testing.instances.verdict import STABLE_S, Period
+from podwire.testing.known_exits import failed_containers
 from podwire.testing.search.fabric_recovery import FabricRecovery
 from podwire.testing.search.targets import is_live, key_of, stable_name
-from podwire.testing.serving.host_health import showing_output
-from podwire.testing.watches import time_limit, until, until_served
+from podwire.testing.serving.host_health import last_output, showing_output
+from podwire.testing.watches import all_of, time_limit, until, until_served
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import Target
     from podwire.testing.cluster_faults import ClusterFaults
     from podwire.testing.search.core.steps import Step
+    from podwire.testing.serving.host_health import HostProgram
 
 # Longer than the kubelet's longest back-off.
 WITHIN_S: Final = 330.0
@@ -52,6 +55,10 @@ def _container_instances(pod: Object) -> list[tuple[object, object]]:
 def _has_probe(pod: Object) -> bool:
     """Return whether a pod has a probe, through which a mere link fault can make it unready."""
     return any(container.keys() & PROBES for container in pod["spec"]["containers"])
+
+
+def _is_never_restarted(pod: Object) -> bool:
+    return pod["spec"].get("restartPolicy") == "Never" and controller_of(pod) is None
 
 
 class Recovery:
@@ -73,7 +80,11 @@ class Recovery:
         self._fabric = FabricRecovery(cluster._machines)
         self._awaits_sessions = has_outages or bool(cluster.routers)
         self._has_hit_machines = False
-        self._exits = Exits(cluster, ())
+        # The event loop's time when the block began, and at its first fault.
+        self._began_at = 0.0
+        self._first_fault_at: float | None = None
+        # The UIDs of the pods that nothing would restart.
+        self._never_restarted: set[str] = set()
 
     async def begin(self) -> None:
         """Record which pods are ready, before the first fault."""
@@ -84,13 +95,16 @@ class Recovery:
             if not (has_ended(pod) or is_deleting(pod) or is_ready(pod)):
                 self._unready_workloads.add(workload_of(pod))
         self._ready = {key_of(pod) for pod in self._pods if is_true(pod, "Ready")}
-        self._exits = Exits(self._cluster, self._pods)
-        warn_of_failed_pods(pods)
+        self._began_at = asyncio.get_running_loop().time()
+        final = filter(_is_never_restarted, self._pods)
+        self._never_restarted = {pod["metadata"]["uid"] for pod in final}
         if self._awaits_sessions:
             await self._fabric.begin()
 
     async def note(self, step: Step) -> None:
         """Record the pods that are affected by a fault that has just been injected."""
+        if self._first_fault_at is None:
+            self._first_fault_at = asyncio.get_running_loop().time()
         for name in step.names:
             # A program on a machine has a name such as node-0/kubelet.
             if self._cluster._machines.find(name.partition("/")[0]):
@@ -137,8 +151,48 @@ class Recovery:
         return sorted((workload for workload in workloads if workload.kind != "job"), key=repr)
 
     async def wait(self) -> None:
-        """Return when all has recovered; raises TimeoutError, or PodwireError if a program died."""
-        await self._exits.guard(self._until_recovered, self._killed)
+        """Return when all has recovered; raises TimeoutError, or PodwireError if a pod died."""
+        cluster, loop = self._cluster, asyncio.get_running_loop()
+        programs = [each for each in cluster._host_programs if each.process.returncode is None]
+        # The effects of the faults last until the recovery is complete.
+        period = Period(math.inf if self._first_fault_at is None else self._first_fault_at)
+        cluster._supervision.faults.append(period)
+        try:
+            if programs:  # these come first, because their time limits are shorter
+                await self._until_serving(programs)
+            await self._until_recovered()
+            unchecked = [each.pod for each in programs if each.ready is None]
+            if any((pod.namespace, pod.name) in self._killed for pod in unchecked):
+                await asyncio.sleep(STABLE_S)
+        finally:
+            period.ended_at = loop.time()
+        if self._never_restarted:
+            await self._check_containers()
+
+    async def _until_serving(self, programs: Sequence[HostProgram]) -> None:
+        machines, client = self._cluster._machines, self._cluster._api.client
+        try:
+            await all_of(*(each.until_serving(machines, client) for each in programs))
+        except (PodwireError, TimeoutError) as error:
+            error.add_note("chaos() had healed all faults before it began to wait.")
+            raise
+
+    async def _check_containers(self) -> None:
+        """Raise PodwireError if a container has failed unnoticed in a pod that nothing restarts."""
+        cluster, client = self._cluster, self._cluster._api.client
+        for pod in (await client.list(PODS)).items:
+            is_watched = pod["metadata"]["uid"] in self._never_restarted
+            if not is_watched or key_of(pod) in self._killed or is_deleting(pod):
+                continue
+            for container, code in failed_containers(pod):
+                if not cluster._known_exits.has(pod, container):
+                    output = await last_output(cluster._machines, client, *key_of(pod), container)
+                    raise PodwireError(
+                        f"chaos: the program of pod/{key_of(pod)[1]} exited with code {code}, "
+                        "although no fault killed it; if that is intended, await its end with "
+                        "cluster.wait() in the block, or use a Job or another restartPolicy."
+                        f"\n{output}"
+                    )
 
     async def wait_after(self, error: Exception) -> None:
         """Wait after a block that has failed.  Its error matters more, so ours becomes a note."""
@@ -157,23 +211,19 @@ class Recovery:
             await self._fabric.wait(WITHIN_S)
         for workload in self._replaced():
             self._affected.update(map(key_of, await self._until_replaced(workload)))
-        self._affected.update(self._ready.intersection(self._exits.failing_served_pods()))
+        supervision = self._cluster._supervision
+        await supervision.until_recovered()
+        self._affected |= self._ready & supervision.pods_that_failed_since(self._began_at)
         if not self._affected:
             return
         services = (await self._cluster._api.client.list(SERVICES)).items
         for namespace, name in sorted(self._affected):
             message = f"chaos: all faults are healed, but pod/{name} did not become ready again"
-            limit_s = WITHIN_S
-            if (namespace, name) in self._exits.failing_served_pods():
-                message += " and keep running"
-                limit_s += MAX_STABLE_S
             async with (
                 showing_output(self._cluster._machines, self._cluster._api.client, namespace, name),
-                time_limit(limit_s, message, "check its logs and readiness probe"),
+                time_limit(WITHIN_S, message, "check its logs and readiness probe"),
             ):
                 pod = await self._until_ready(namespace, name)
-                if (namespace, name) in self._exits.failing_served_pods():
-                    await self._exits.until_stable(namespace, name)
                 if pod is not None:
                     await self._until_served(pod, services)
 

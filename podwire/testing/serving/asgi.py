@@ -21,7 +21,8 @@ from aiohttp import WSCloseCode, WSMsgType, web
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.waits import shielded
-from podwire.testing.instances.instance import is_dead, is_terminating
+from podwire.testing.instances.errors import failed_assertions
+from podwire.testing.instances.instance import CURRENT, is_dead, is_terminating
 from podwire.testing.serving.programs import SHUTDOWN_S
 
 if TYPE_CHECKING:
@@ -96,8 +97,24 @@ async def _lifespan(app: AsgiApp, state: dict[str, Any]) -> AsyncGenerator[None]
     answers: asyncio.Queue[Message] = asyncio.Queue()
     scope = {"type": "lifespan", "asgi": VERSION, "state": state}
 
+    is_supported = False
+
+    async def send(message: Message) -> None:
+        nonlocal is_supported
+        is_supported |= message["type"] == "lifespan.startup.complete"
+        await answers.put(message)
+
     async def run() -> None:
-        await app(scope, events.get, answers.put)
+        try:
+            await app(scope, events.get, send)
+        except BaseException as error:
+            if (
+                is_supported
+                and failed_assertions(error)
+                and (instance := CURRENT.get()) is not None
+            ):
+                instance.record(error)
+            raise
 
     running = asyncio.create_task(run(), name=LIFESPAN_TASK)
 
@@ -150,8 +167,12 @@ def _headers(pairs: Iterable[tuple[bytes, bytes]]) -> list[tuple[str, str]]:
     return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in pairs]
 
 
-def _log_failure() -> None:
-    if not is_dead():
+def _report_failure(error: BaseException) -> None:
+    """Report the exception of a call, or raise it again if it is a cancellation or an exit."""
+    if not (isinstance(error, Exception) or failed_assertions(error)):
+        raise error
+    if (instance := CURRENT.get()) is not None and not is_dead():
+        instance.record(error)
         LOG.exception("Exception in the ASGI application")
 
 
@@ -188,8 +209,8 @@ class _Exchange:
             has_failed = not self._ended.is_set()
             if has_failed:
                 LOG.error("The ASGI application returned without a complete response")
-        except Exception:
-            _log_failure()
+        except BaseException as error:
+            _report_failure(error)
         finally:
             self._ended.set()
             if has_failed and self._response is not None and self._request.transport is not None:
@@ -269,8 +290,8 @@ async def _websocket(
         await app(scope, receive, send)
     except ConnectionResetError:
         pass
-    except Exception:
-        _log_failure()
+    except BaseException as error:
+        _report_failure(error)
         if socket is None:
             return _server_error()
         if request.transport is not None:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.machines import Machines
+    from podwire.testing.serving.supervision import Watch
 
 T = TypeVar("T")
 
@@ -44,7 +45,12 @@ def bind_call(function: object, args: Sequence[object]) -> Callable[[], Awaitabl
 
 
 async def call_in_pod(
-    machines: Machines, client: RestClient, pod: Object, function: Callable[[], Awaitable[T]]
+    machines: Machines,
+    client: RestClient,
+    pod: Object,
+    function: Callable[[], Awaitable[T]],
+    watch: Watch,
+    allowed_programs: frozenset[str] = frozenset(),
 ) -> T:
     """Return the result of a function that runs as served code, or raise its exception."""
     results: list[T] = []
@@ -67,10 +73,10 @@ async def call_in_pod(
             errors.append(error)
             finished.set()
 
-    guest = _Guest(main, (None, None), machines, client, pod)
+    guest = _Guest(main, (None, None), machines, client, pod, allowed_programs=allowed_programs)
     guest.fail_call = fail
     with intercepting(client.config.server):
-        async with Replicas(main, lambda _: guest, {}).running([pod], None):
+        async with Replicas(main, lambda _: guest, {}, watch).running([pod], None):
             await first_of(finished.wait(), guest.until_removed())
             # Whatever the function does while it is being stopped is not its result.
             has_finished = finished.is_set()
@@ -104,6 +110,10 @@ class _Guest(Replica):
     def _is_awaited(self) -> bool:
         """If the container's network fails during the start, wait for the report of its exit."""
         return False
+
+    def _launch(self) -> None:
+        super()._launch()
+        self.record.runs.clear()  # its end is not the exit of a program
 
     def _report_ready(self) -> None:
         """Leave the container's readiness to its own program."""

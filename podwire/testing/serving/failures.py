@@ -56,6 +56,7 @@ def _run_once(original: Hook) -> None:
         step = next((each for each in frames if each.f_code is asyncio.Handle._run.__code__), None)
         if step is None or (instance := step.f_locals["self"]._context.get(CURRENT)) is None:
             raise
+        instance.fatal_error = error
         if isinstance(error.code, int | None):
             instance.exit((error.code or 0) & 0xFF)
         else:

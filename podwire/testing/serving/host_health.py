@@ -1,16 +1,21 @@
-"""Whether a program of ``Cluster.run`` serves: at its start, and after ``chaos()``."""
+"""Whether a program of ``Cluster.run`` serves: at its start, and after faults and exits."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import PODS
+from podwire.testing.instances.verdict import STABLE_S, Expected, Run
 from podwire.testing.serving.calls import CallInterruptedError, call_in_pod
 from podwire.testing.serving.host_programs import until_exit, until_listening
+from podwire.testing.serving.supervision import ProgramRecord
 from podwire.testing.watches import first_of, time_limit
 
 if TYPE_CHECKING:
@@ -22,10 +27,13 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.machines import Machines
     from podwire.testing.known_exits import ObservedProcess
+    from podwire.testing.serving.supervision import Supervision
 
 # The pause between two calls of ``ready``, and the time after which a call is abandoned.
 READY_EVERY_S: Final = 0.25
 READY_CALL_S: Final = 5.0
+# An assertion of ``ready`` only means that the program is not ready, also in a thread.
+NOT_READY: Final = Expected((AssertionError,))
 # How much of a log an error shows, and how long its node may take to send it.
 MAX_LINES: Final = 20
 MAX_CHARACTERS: Final = 4000
@@ -71,13 +79,37 @@ class HostProgram:
     ready: Callable[[], Awaitable[object]] | None
     restarts: bool
     limit_s: float
-    # The keeper creates this file if a signal from the test has ended the program.
-    stop_marker: Path
+    # The keeper's list of the program's starts and ends.
+    run_log: Path
+    supervision: Supervision
+    # The event loop's time when it was last found to serve after its start.
+    confirmed_at: float = -math.inf
 
     @property
     def is_server(self) -> bool:
         """Whether it is expected to keep running, unlike a client or a setup command."""
         return self.port is not None or self.ready is not None
+
+    async def until_serving(self, machines: Machines, client: RestClient) -> None:
+        """Wait for what ``restart=`` and ``ready=`` promise, unless the program ends."""
+
+        async def wait() -> None:
+            async with showing_output(machines, client, self.pod.namespace, self.pod.name):
+                if self.restarts:
+                    await self.until_listening(machines, client)
+                await self.until_check_passes(machines, client)
+            self.confirmed_at = asyncio.get_running_loop().time()
+
+        try:
+            await first_of(wait(), until_exit(self.process))
+        except (PodwireError, TimeoutError):
+            if self.process.returncode is None and await self._has_pod(client):
+                raise
+
+    async def _has_pod(self, client: RestClient) -> bool:
+        """Return False after the deletion of its pod, which also ends the program."""
+        pods = (await client.list(PODS, self.pod.namespace)).items
+        return any(pod["metadata"]["uid"] == self.pod.uid and not is_deleting(pod) for pod in pods)
 
     async def until_listening(self, machines: Machines, client: RestClient) -> None:
         """Wait until its port is open, if it has one; raises PodwireError or TimeoutError."""
@@ -113,8 +145,11 @@ class HostProgram:
         async def poll_across_restarts() -> None:
             pod = await client.get(PODS, self.pod.namespace, name)
             while True:
-                with contextlib.suppress(CallInterruptedError):
-                    return await call_in_pod(machines, client, pod, poll)
+                with (
+                    contextlib.suppress(CallInterruptedError),
+                    self.supervision.watching("run", NOT_READY) as watch,
+                ):
+                    return await call_in_pod(machines, client, pod, poll, watch)
                 await asyncio.sleep(READY_EVERY_S)
 
         try:
@@ -127,3 +162,48 @@ class HostProgram:
             ) from None
         if (code := self.process.returncode) is not None:
             raise PodwireError(f"pod/{name} exited with code {code} before it was ready")
+
+
+class HostRecord(ProgramRecord):
+    """The runs of a host program whose block begins now, as its keeper lists them."""
+
+    def __init__(self, program: HostProgram, machines: Machines, client: RestClient) -> None:
+        super().__init__(program.pod.namespace, program.pod.name, program.pod.uid)
+        self._program, self._machines, self._client = program, machines, client
+        self._started_at = program.confirmed_at = asyncio.get_running_loop().time()
+        self._read_bytes = 0
+        self.will_restart = program.restarts
+
+    def refresh(self, *, is_in_block: bool) -> None:
+        """Read the keeper's new lines."""
+        program = self._program
+        has_ended = is_in_block and program.process.returncode is not None
+        # The file exists from the program's first start.
+        with contextlib.suppress(FileNotFoundError), program.run_log.open("rb") as file:
+            file.seek(self._read_bytes)
+            for line in file:
+                if line.endswith(b"\n"):
+                    self._read_bytes += len(line)
+                    self._add(**json.loads(line))
+        if has_ended and self.runs:
+            self.will_restart = False
+            # It was stopped, unless the keeper has passed on the code of its last exit.
+            last = self.runs[-1]
+            is_stopped = last.code != program.process.returncode or not last.has_failed
+            if program.handle.is_awaited and not is_stopped:
+                last.code = None
+            self.is_removed = is_stopped or last.code is None
+
+    def _add(self, at: float, *, is_start: bool, code: int | None) -> None:
+        if not is_start:
+            self.runs[-1].ended_at, self.runs[-1].code = at, code
+        elif self._program.is_server:
+            self.runs.append(Run(at, max(at, self._started_at)))
+        else:  # nothing shows when its start is complete
+            self.runs.append(Run(at, at + STABLE_S))
+
+    async def confirm_recovery(self, expected: Expected) -> None:
+        """Wait until a server that has failed unexpectedly listens and is ready again."""
+        failed = [run for run in self.runs if run.has_failed and not expected.permits(run)]
+        if self.will_restart and failed and failed[-1].ended_at > self._program.confirmed_at:
+            await self._program.until_serving(self._machines, self._client)

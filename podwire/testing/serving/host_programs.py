@@ -105,11 +105,11 @@ def may_delay_readiness(service: Object) -> bool:
 
 @contextlib.asynccontextmanager
 async def kept(
-    pod: Pod, argv: Sequence[str], stop_marker: Path, /, *, restarts: bool, **options: Any
+    pod: Pod, argv: Sequence[str], run_log: Path, /, *, restarts: bool, **options: Any
 ) -> AsyncGenerator[Process]:
     """Start the keeper of a pod's program; it has the program's streams, signals and exit code.
 
-    It creates ``stop_marker`` if it ends because of a signal, whatever the program's exit code.
+    It appends a line to ``run_log`` for each start and each end of the program.
     ``options`` are those of ``asyncio.create_subprocess_exec``.
     """
     given = os.environ if options.get("env") is None else options["env"]
@@ -118,7 +118,7 @@ async def kept(
         for name, value in given.items()
         if name not in CLIENT_VARIABLES or value != os.environ.get(name)
     }
-    words = (os.fspath(home()), json.dumps(pod), json.dumps(restarts), str(stop_marker), *argv)
+    words = (os.fspath(home()), json.dumps(pod), json.dumps(restarts), str(run_log), *argv)
     process = await asyncio.create_subprocess_exec(*python_command(*KEEPER, *words), **options)
     try:
         yield process

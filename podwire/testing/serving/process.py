@@ -17,6 +17,7 @@ from podwire.testing.backends.chosen_network import ChosenNetwork
 from podwire.testing.instances import freezer
 from podwire.testing.instances.holdings import LOOP_HOLDINGS, THREAD_HOLDINGS
 from podwire.testing.instances.instance import CURRENT, State, outside_pods, rejection
+from podwire.testing.instances.verdict import Run
 from podwire.testing.serving import crash, exit_handlers, files, signals, stragglers
 from podwire.testing.serving.asgi import LIFESPAN_TASK
 from podwire.testing.serving.blocked_loop import LoopCall
@@ -81,6 +82,7 @@ class Process:
     ) -> None:
         self.instance = instance
         self.context = instance.context()
+        self.record = Run(instance.loop.time())
         self.killed: asyncio.Future[None] = instance.loop.create_future()
         self._is_unwound = False
         # After a crash: done when its threads have ended and its locks are free.
@@ -101,6 +103,8 @@ class Process:
         self._slow_s = min(self._limit_s, SLOW_START_VIRTUAL_S if is_virtual else SLOW_START_S)
         self._has_started = False
         self._is_exiting = False
+        # Whether it has received SIGTERM, after which any exit is a requested one.
+        self.is_asked_to_stop = False
         self._stopping = asyncio.Event()
         instance.exit = self._exit
         instance.allows_native_server = self._allows_native_server
@@ -160,16 +164,15 @@ class Process:
         if is_reachable and not self._is_application:
             self._stop_waiting()
 
-    def _allows_native_server(self, library: str, port: int) -> bool:
+    def _allows_native_server(self, library: str, port: int) -> None:
         """Fail the startup if native code takes the awaited port; any thread may call this."""
         if port != self._port or self._is_application or self._ready.done():
-            return True
+            return
         self._unservable = UsageError(
             f"served code in {owner_name(self.instance)} cannot listen on port {port} in native "
             f"code ({library}), which uses the host's network instead of the pod's: {RUN}"
         )
         self.instance.loop.call_soon_threadsafe(self._stop_waiting, context=outside_pods())
-        return False
 
     def _stop_waiting(self) -> None:
         if not self._ready.done():
@@ -228,6 +231,7 @@ class Process:
             self.instance.errors.add_exception(cancellation)
             error = cancellation
         if error is not None:
+            self.instance.fatal_error = error
             self.instance.fail(error)
 
     def _exit(self, code: int) -> None:
@@ -245,11 +249,19 @@ class Process:
             self._on_exit(self, code)
 
         self._is_exiting = True
+        self.note_end(code)
         if not self.killed.done():
             tasks = freezer.tasks(self.instance.loop, CURRENT, self.instance)
             for task in tasks:
                 task.cancel()
             kernel_task(self.instance, finish())
+
+    def note_end(self, code: int | None) -> None:
+        """Record the first end of the program; it has no code if something else has stopped it."""
+        if self.record.ended_at == math.inf:
+            code = None if self.is_asked_to_stop else code
+            self.record.ended_at, self.record.code = self.instance.loop.time(), code
+            self.record.error = None if code is None else self.instance.fatal_error
 
     async def shut_down(self) -> None:
         """Run the shutdown hooks or the SIGTERM handler of a running program; raise its error."""
@@ -269,6 +281,7 @@ class Process:
         """Stop the program for good."""
         if not self.killed.done():
             self.killed.set_result(None)
+            self.note_end(None)
             self.context.copy().run(exit_handlers.run, self.instance)
             sockets = list(self.instance.sockets)
             self.instance.kill()

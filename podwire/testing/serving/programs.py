@@ -14,6 +14,7 @@ from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.aio.stack_http import stoppable_protocol
+from podwire.testing.instances.errors import failed_assertions
 from podwire.testing.instances.instance import CURRENT, is_dead, is_terminating
 from podwire.testing.patches.installer import assign
 
@@ -129,9 +130,13 @@ async def _handle(
     busy[request.protocol] = asyncio.Event()
     try:
         return await handler(request)
-    except Exception as error:
-        if (instance := CURRENT.get()) and not isinstance(error, web.HTTPException):
+    except BaseException as error:
+        is_error = isinstance(error, Exception) and not isinstance(error, web.HTTPException)
+        assertions = failed_assertions(error)
+        if (instance := CURRENT.get()) and (is_error or assertions):
             instance.record(error)
+        if assertions and not isinstance(error, Exception):  # aiohttp would send no response
+            raise web.HTTPInternalServerError from error
         raise
     finally:
         busy.pop(request.protocol).set()
@@ -176,7 +181,9 @@ def _stream_protocol(handler: Callable[..., Any]) -> asyncio.Protocol:
             # asyncio before 3.13 reports a cancelled handler as an error.
             if not is_dead() and not is_terminating():
                 raise
-        except Exception as error:
+        except BaseException as error:
+            if not (isinstance(error, Exception) or failed_assertions(error)):
+                raise
             if not is_dead():
                 writer.close()
                 message = "Unhandled exception in a served handler"

@@ -12,16 +12,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.testing.instances.errors import ErrorLog, warn
 from podwire.testing.instances.instance import Instance, State, outside_pods
 from podwire.testing.instances.ownership import OlderObjects
 from podwire.testing.serving import signals
-from podwire.testing.serving.default_resolvers import warn_of_foreign_resolvers
 from podwire.testing.serving.failures import explain_failed_start
-from podwire.testing.serving.files import pid_files
 from podwire.testing.serving.network.native_code import wait_for_background_threads
 from podwire.testing.serving.network.ports import Port
 from podwire.testing.serving.network.tcp_transport import (
@@ -30,6 +26,7 @@ from podwire.testing.serving.network.tcp_transport import (
 )
 from podwire.testing.serving.network.unhooked import explain_unhooked_accept
 from podwire.testing.serving.process import Process
+from podwire.testing.serving.supervision import ProgramRecord
 
 if TYPE_CHECKING:
     import ssl
@@ -71,10 +68,11 @@ class Replica:
         pod: Object,
         *,
         startup_timeout_s: float | None = None,
+        allowed_programs: frozenset[str] = frozenset(),
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._startup_timeout_s = startup_timeout_s
-        self._program = program
+        self._program, self._allowed_programs = program, allowed_programs
         self._port, self._tls = listening
         key = self._namespace, self._pod = pod["metadata"]["namespace"], pod["metadata"]["name"]
         machine, uid = machines.machine(pod["spec"]["nodeName"]), pod["metadata"]["uid"]
@@ -86,10 +84,9 @@ class Replica:
         )
         # What existed before the ``serve`` block.
         self.older = OlderObjects()
-        # Whether each lock file is private to a pod of that block; see ``pid_files``.
-        self.lock_privacy: dict[str, bool] = {}
-        self._is_first_container = True
-        self._errors = self._new_error_log()
+        self.record = ProgramRecord(*key, uid)
+        self._errors = self.record.errors
+        self._errors.listeners.append(self._check_exception)
         # Why the program cannot be served.
         self._unservable: Exception | None = None
         self._runs: deque[Process] = deque()
@@ -101,18 +98,6 @@ class Replica:
         self._is_closing = False
         # The program has ended, and the node has not reported the container's exit yet.
         self._is_exiting = False
-        # How often the program has exited with an error, and the loop's time at its last start.
-        self.failures = 0
-        self._launched_at = 0.0
-        # How long its last failed run lasted, if that run was a restart.
-        self.failed_restart_s = 0.0
-        # Set by ``chaos()``, whose pass must not hide these failures.
-        self.warns_of_failures = False
-        self._workload: str = pod["metadata"].get("generateName") or self._pod
-
-    def has_run_since(self, at: float) -> bool:
-        """Return whether the program has run without an exit since a time of the event loop."""
-        return self._living() is not None and self._launched_at <= at
 
     @property
     def has_port(self) -> bool:
@@ -160,11 +145,6 @@ class Replica:
                 await asyncio.wait({self._following})
             await self.until_flushed()
             wait_for_background_threads()
-            if self.warns_of_failures and self.failures:
-                times = counted(self.failures, "time")
-                text = f"chaos: the program of pod/{self._pod} exited with an error {times}."
-                self._errors.add_warning(text, f"exits of {self._namespace}/{self._workload}")
-            self._errors.report()
 
     @contextlib.contextmanager
     def crashing(self, *, with_node: bool) -> Generator[None]:
@@ -200,9 +180,6 @@ class Replica:
         if self._unservable is not None:
             raise self._unservable
 
-    def _new_error_log(self) -> ErrorLog:
-        return ErrorLog(f"{self._namespace}/{self._pod}", self._check_exception)
-
     def _check_exception(self, error: BaseException) -> None:
         """Give up the program if an exception shows that it cannot be served."""
         explained = explain_unhooked_accept(error, f"{self._namespace}/{self._pod}")
@@ -218,20 +195,17 @@ class Replica:
             self._loop.call_soon_threadsafe(self._on_given_up, error, context=self._outside.copy())
 
     def _on_given_up(self, error: Exception) -> None:
-        """Fail the start.  Later, only warn: the test may not need the part that has failed."""
+        """Fail the start, or later the block."""
         if not (self._fail_start(error) or self._has_failed_start()):
-            warn(str(error))
+            self._errors.add_rejection(error)
 
     def _living(self) -> Process | None:
         return self._runs[-1] if self._runs and not self._runs[-1].killed.done() else None
 
     def _exit(self, run: Process, code: int) -> None:
         """End the container because its program has exited."""
-        if run is self._living() and not self._retry_with_private_lock(run):
-            if code and not self._follower.signals:
-                self.failures += 1
-                if not self._is_first_container:
-                    self.failed_restart_s = self._loop.time() - self._launched_at
+        if run is self._living():
+            run.note_end(None if self._is_awaited() else code)  # the first start raises by itself
             self._on_exit(run, has_crashed=False)
             text = f"the program of pod/{self._pod} exited with code {code} while it started"
             self._fail_start(PodwireError(text))
@@ -243,6 +217,7 @@ class Replica:
 
     def _on_sigterm(self) -> None:
         if (run := self._living()) is not None:
+            run.is_asked_to_stop = True
             signals.deliver(run.instance, signal.SIGTERM)
 
     def _on_exit(self, run: Process, *, has_crashed: bool = True) -> None:
@@ -280,6 +255,7 @@ class Replica:
     async def _follow(self) -> None:
         try:
             await self._follower.run()
+            self.record.is_removed = True
             self._fail_start(PodwireError(f"pod/{self._pod} was deleted while its program started"))
         except Exception as error:
             if not self._fail_start(error):
@@ -319,38 +295,24 @@ class Replica:
         elif run is not None:
             run.instance.resume()
         elif not self._is_closing and not self._is_exiting:
-            self._is_first_container = not self._runs
             self._launch()
 
     def _launch(self) -> None:
-        self._launched_at = self._loop.time()
         instance = Instance(self._namespace, self._pod, self._network, log=self._log)
         run = self._outside.copy().run(
             Process, instance, self._program, self._port, self._exit, self._startup_timeout_s
         )
-        instance.give_up = self._give_up
+        instance.give_up, instance.allowed_programs = self._give_up, self._allowed_programs
         instance.errors, instance.remains.older = self._errors, self.older
         instance.variables, instance.account = self._follower.variables, self._follower.account
         instance.resolver_files = self._follower.resolver_files
-        warn_of_foreign_resolvers(instance)
         if not isinstance(self._loop, SimLoop):
             instance.check_container = functools.partial(self._check_container, run)
-        pid_files.begin_start(instance, self.lock_privacy, is_first=self._is_first_container)
+        self.record.runs.append(run.record)
         self._runs.append(run)
         self._serving = self._loop.create_task(
             self._serve(run), name="served.serve", context=self._outside.copy()
         )
-
-    def _retry_with_private_lock(self, run: Process) -> bool:
-        """Repeat a start that failed at a pid file, in the same container; else return False."""
-        is_running = run.instance.state is State.RUNNING and not self._is_closing
-        if not (is_running and pid_files.end_start(run.instance, has_failed=True)):
-            return False
-        self._kill(has_crashed=False)
-        if self._is_first_container:  # a real pod would not have had that attempt's errors
-            self._errors = self._new_error_log()
-        self._launch()
-        return True
 
     def _kill(self, *, has_crashed: bool = True) -> None:
         if run := self._living():
@@ -373,9 +335,6 @@ class Replica:
             try:
                 await self._retrying(functools.partial(self._enter, run, stack))
                 await run.start()
-                if run is not self._runs[-1]:  # its start is being repeated
-                    return
-                pid_files.end_start(run.instance, has_failed=False)
                 if run.protocol is not None:
                     server = await self._listen(run, run.protocol)
                     run.stop_listening = stack.callback(server.close)
@@ -388,11 +347,13 @@ class Replica:
             except BaseException as error:  # pytest's outcomes are not of the class Exception
                 explain_failed_start(error, self._pod)
                 self._check_exception(error)
-                if not (self._retry_with_private_lock(run) or self._fail_start(error)):
+                if not self._fail_start(error):
+                    run.instance.fatal_error = error
                     run.instance.fail(error)
                     self._exit(run, EXIT_FAILED)
                 return
             if not run.killed.done():
+                run.record.ready_at = self._loop.time()
                 self._report_ready()
             self._end_start()
             await self._loop.create_future()

@@ -18,7 +18,6 @@ from podwire.testing.serving.files import files_in_pods
 from podwire.testing.serving.files.native import tracking_files
 from podwire.testing.serving.in_cluster import IN_CLUSTER
 from podwire.testing.serving.kr8s_clients import separate_kr8s_clients
-from podwire.testing.serving.network import native_code
 from podwire.testing.serving.pod_log import copied_to_pods
 from podwire.testing.serving.signals import LOOP_SIGNALS, SIGNALS
 from podwire.testing.serving.threads import threads_in_pods
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Informer
     from podwire.testing.serving.replica import Replica
+    from podwire.testing.serving.supervision import Watch
 
 
 def is_running(pod: Object) -> bool:
@@ -44,9 +44,10 @@ class Replicas:
         program: object,
         create: Callable[[Object], Replica],
         places: dict[tuple[str, str, str], Replica],
+        watch: Watch,
     ) -> None:
         self._older = OlderObjects([program])
-        self._lock_privacy: dict[str, bool] = {}
+        self._watch = watch
         self._create = create
         self._places = places
         self._by_uid: dict[str, Replica] = {}
@@ -60,9 +61,7 @@ class Replicas:
             hooks = [threads_in_pods(), copied_to_pods(), ERRORS.installed(loop), files_in_pods()]
             hooks += [ENVIRONMENT.installed(), EXIT_HANDLERS.installed()]
             hooks += [SIGNALS.installed(), LOOP_SIGNALS.installed(loop), IN_CLUSTER.installed()]
-            hooks += [prepared_for_crashes(), separate_kr8s_clients()]
-            if native_code.is_enabled():
-                hooks.append(tracking_files(loop))
+            hooks += [prepared_for_crashes(), separate_kr8s_clients(), tracking_files(loop)]
             for each in (*hooks, *([EXITS.installed(loop)] if can_hold(loop) else [])):
                 stack.enter_context(each)
             stack.callback(self._older.drop_strong_references)
@@ -83,7 +82,8 @@ class Replicas:
 
     def _add(self, pod: Object) -> Replica:
         replica = self._by_uid[pod["metadata"]["uid"]] = self._create(pod)
-        replica.older, replica.lock_privacy = self._older, self._lock_privacy
+        replica.older = self._older
+        self._watch.add(replica.record)
         self._places[replica.place] = replica
         return replica
 
@@ -96,8 +96,10 @@ class Replicas:
             task.add_done_callback(self._tasks.pop)
 
     async def _retire(self, uid: str) -> None:
-        await self._by_uid[uid].until_removed()
+        replica = self._by_uid[uid]
+        await replica.until_removed()
         await self._remove(uid)
+        self._watch.remove(replica.record)
 
     async def _remove(self, uid: str) -> None:
         replica = self._by_uid[uid]

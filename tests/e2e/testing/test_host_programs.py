@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import signal
 import sys
+import time
 from asyncio.subprocess import DEVNULL, PIPE
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import Cluster, PodwireError, Replica, SyncCluster, UsageError, current_pod
-from podwire.testing.instances.errors import ServedCodeWarning
+from podwire.testing.instances.verdict import STABLE_S
 from podwire.testing.serving.host_programs import until_exit
 from tests.support.cluster.joined_programs import skip_without_namespaces
 from tests.support.guide_sections import run_async_listing
@@ -311,7 +313,7 @@ def test_replicas_have_names_directories_and_a_readiness_check(running: Cluster)
 
 
 @pytest.mark.parametrize("restart", [False, True])
-async def test_chaos_notices_a_program_that_fails_after_a_crash(
+async def test_a_program_that_fails_after_a_crash_must_recover(
     running: Cluster, tmp_path: Path, restart: bool
 ) -> None:
     """The start that finds the stale lock removes it, so a further start succeeds."""
@@ -323,38 +325,47 @@ async def test_chaos_notices_a_program_that_fails_after_a_crash(
         return lock.read_text() not in ("", first_pid)
 
     argv, name = ["sh", "-c", script, str(lock)], f"store-{int(restart)}"
-    warning = pytest.warns(ServedCodeWarning, match="code 3 and was restarted")
-    failure = pytest.raises(PodwireError, match=r"(?s)code 3, although no fault.*stale lock")
-    async with running.run(argv, name=name, ready=has_locked, restart=restart) as process:
-        first_pid = lock.read_text()
-        with warning if restart else failure:
-            async with running.chaos(targets=name, faults="cut"), running.crash(name):
+    failure = pytest.raises(AssertionError, match=rf"(?s){name} exited with code 3.*stale lock")
+    with contextlib.nullcontext() if restart else failure:
+        async with running.run(argv, name=name, ready=has_locked, restart=restart):
+            first_pid = lock.read_text()
+            async with running.crash(name):
                 pass
-        assert process.returncode == (None if restart else 3)
-        assert lock.exists() == restart
-        if not restart:
-            with pytest.raises(PodwireError, match=r"code 3.*before chaos\(\) begins"):
-                async with running.chaos(targets="node-1", faults="delay"):
-                    pass
+            await running.until(lambda: not lock.exists() or lock.read_text() != first_pid)
+            if not restart:
+                await running.until(lambda: running._host_programs[0].process.returncode)
 
 
-async def test_chaos_accepts_the_exits_that_the_test_knows_of(running: Cluster) -> None:
-    argv = ["sh", "-c", "read line; exit 3"]
+async def test_only_the_exits_that_the_test_knows_of_are_excused(running: Cluster) -> None:
+    argv = ["sh", "-c", 'read code; echo "no quorum"; exit "$code"']
 
-    async def end_all(*processes: asyncio.subprocess.Process) -> None:
-        awaited, polled, by_pod = processes
-        async with running.chaos(targets="once-0", faults="cut"):
-            await awaited.communicate(b"\n")
-            assert polled.stdin
-            assert by_pod.stdin
-            polled.stdin.write(b"\n")
-            by_pod.stdin.write(b"\n")
-            await until_exit(polled)
-            await until_exit(by_pod)
-            ended = "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}=3"
-            await running.wait("pod/once-2", ended)
+    async def end_all() -> None:
+        async with running.run(argv, name="once", replicas=5, stdin=PIPE, may_fail=4) as processes:
+            for name, process in processes.items():
+                assert process.stdin
+                process.stdin.write(b"4\n" if name == "once-3" else b"3\n")
+            await processes["once-0"].wait()
+            await until_exit(processes["once-1"])
+            await running.wait("pod/once-2", "jsonpath={.status.phase}=Failed")
+            for program in running._host_programs:
+                await until_exit(program.process)
 
-    async with running.run(argv, name="once", replicas=3, stdin=PIPE) as processes:
-        with pytest.warns(ServedCodeWarning, match="once-1 exited with code 3 during") as caught:
-            await end_all(*processes.values())
-    assert len(caught) == 1
+    with pytest.raises(AssertionError, match=r"(?s)once-4 exited with code 3.*no quorum") as caught:
+        await end_all()
+    assert "failed too" not in "".join(caught.value.__notes__)
+
+
+def test_a_restart_excuses_only_the_exits_of_a_start(running: Cluster, tmp_path: Path) -> None:
+    script = 'if mkdir "$0/first"; then exit 2; fi; touch "$0/ready"; read line; exit 3'
+
+    async def is_ready(_: Replica) -> bool:
+        return (tmp_path / "ready").exists()
+
+    argv = ["sh", "-c", script, str(tmp_path)]
+    with SyncCluster(cluster=running) as cluster:
+        block = cluster.run(argv, name="flaky", ready=is_ready, restart=True, stdin=PIPE)
+        with pytest.raises(AssertionError, match=r"flaky exited with code 3\n"), block as process:  # noqa: PT012
+            time.sleep(STABLE_S)
+            (tmp_path / "ready").unlink()
+            process.stdin.write(b"\n")
+            cluster.until((tmp_path / "ready").exists)

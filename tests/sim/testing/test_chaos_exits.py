@@ -1,44 +1,14 @@
-"""``chaos()`` notices served code and containers that fail by themselves."""
+"""``chaos()`` notices the containers that fail by themselves."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
-import sys
 
 import pytest
 
 from podwire import Cluster, PodwireError
-from podwire.testing.instances.errors import ServedCodeWarning
-from podwire.testing.search import recovery
 
 pytestmark = pytest.mark.podwire(time="virtual", nodes=1, dns=False)
-
-
-@pytest.mark.parametrize("lifetime_s", [0.5, 3])
-async def test_served_code_may_exit_but_must_recover(
-    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch, lifetime_s: float
-) -> None:
-    cluster, failures = podwire_cluster, asyncio.Queue[str]()
-    monkeypatch.setattr(recovery, "WITHIN_S", 20)
-
-    async def worker() -> None:
-        await asyncio.sleep(lifetime_s)  # its pod is ready meanwhile
-        logging.getLogger("worker").error(await failures.get())
-        sys.exit(1)
-
-    async def fail(times: int) -> None:
-        async with cluster.chaos(faults="cut"):
-            for _ in range(times):
-                failures.put_nowait("corrupt journal")
-            await asyncio.sleep(3 * lifetime_s)
-
-    with pytest.warns(ServedCodeWarning, match="pod/worker exited with an error 2 times"):
-        async with cluster.serve(worker, name="worker"):
-            await fail(2)
-    async with cluster.serve(worker, name="loop"):
-        with pytest.raises(TimeoutError, match=r"(?s)pod/loop did not become.*corrupt journal"):
-            await fail(100)
 
 
 async def test_a_container_that_nothing_restarts_fails_the_block(podwire_cluster: Cluster) -> None:
@@ -56,9 +26,6 @@ async def test_a_container_that_nothing_restarts_fails_the_block(podwire_cluster
     with pytest.raises(PodwireError, match=r"(?s)pod/dies exited with code 3.*no quorum"):
         async with cluster.chaos(faults="cut"):
             await asyncio.sleep(25)
-    with pytest.warns(ServedCodeWarning, match="pod/dies exited with code 3 before the block"):
-        async with cluster.chaos(targets="node-0", faults="hang"):
-            pass
 
 
 async def start_failing_pod(cluster: Cluster, name: str, *lifetimes_s: int) -> None:
@@ -89,20 +56,14 @@ async def test_an_awaited_exit_is_accepted(podwire_cluster: Cluster) -> None:
         )
 
 
-async def test_an_exit_that_was_only_read_is_a_warning(podwire_cluster: Cluster) -> None:
+async def test_an_exit_that_was_polled_is_accepted(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     for name in ("polled", "raised"):
         await start_failing_pod(cluster, name, 5)
-
-    async def read_both() -> None:
-        async with cluster.chaos(faults="cut"):
-            with pytest.raises(PodwireError, match="code 3"):
-                await cluster.wait("pod/raised", "jsonpath={.status.phase}=Succeeded")
-            assert (await cluster.get("pod/polled"))["status"]["phase"] == "Failed"
-
-    with pytest.warns(ServedCodeWarning, match="code 3 during the block") as caught:
-        await read_both()
-    assert len(caught) == 2
+    async with cluster.chaos(faults="cut"):
+        with pytest.raises(PodwireError, match="code 3"):
+            await cluster.wait("pod/raised", "jsonpath={.status.phase}=Succeeded")
+        assert (await cluster.get("pod/polled"))["status"]["phase"] == "Failed"
 
 
 async def test_other_waits_excuse_no_exit(podwire_cluster: Cluster) -> None:
