@@ -32,10 +32,6 @@ def note_reader(instance: Instance) -> None:
             _CREATORS[module] = f"pod/{instance.pod}", instance.resolver_files[RESOLV_CONF]
 
 
-def warn_of_foreign_resolvers(instance: Instance) -> None:
-    """Do nothing."""
-
-
 def check_default_resolver(instance: Instance) -> None:
     """Raise UsageError if the caller is a default resolver with other settings than its pod's."""
     text = instance.resolver_files.get(RESOLV_CONF)

@@ -164,7 +164,7 @@ async def test_the_api_clients_of_the_test_are_rejected(running: Cluster, admin:
 async def test_the_cluster_object_acts_for_the_test(running: Cluster) -> None:
     async def use_cluster() -> str:
         await running.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
-        async with running.hang("bank"):
+        async with running.hang("bank", may_miss=True):
             pass
         return (await running.kubectl("get", "configmap", "a", "-o", "name")).stdout
 
@@ -177,7 +177,7 @@ def test_a_sync_cluster_acts_for_the_test_in_the_thread_of_a_pod(running: Cluste
         async def read() -> str:
             return socket.gethostname()
 
-        with cluster.hang("bank"):
+        with cluster.hang("bank", may_miss=True):
             return cluster._do(read())
 
     with (

@@ -40,6 +40,11 @@ def submit_to_process(marker: Path) -> None:
         pool.submit(marker.touch).result()
 
 
+def start_process(method: str, marker: Path) -> None:
+    context: Any = multiprocessing.get_context(method)
+    context.Process(target=marker.touch).start()
+
+
 def ways_to_create(marker: Path) -> dict[str, Callable[[], Awaitable[object]]]:
     """Return each way to start a process, which then creates a file."""
     touch, line = ["touch", str(marker)], f"touch {marker}"
@@ -59,8 +64,7 @@ def ways_to_create(marker: Path) -> dict[str, Callable[[], Awaitable[object]]]:
         "pool": lambda: multiprocessing.get_context("fork").Pool(1, marker.touch),
     }
     for method in multiprocessing.get_all_start_methods():
-        context: Any = multiprocessing.get_context(method)
-        blocking[f"process by {method}"] = context.Process(target=marker.touch).start
+        blocking[f"process by {method}"] = functools.partial(start_process, method, marker)
     return {
         **{name: functools.partial(asyncio.to_thread, call) for name, call in blocking.items()},
         "asyncio": lambda: asyncio.create_subprocess_exec(*touch),
@@ -94,7 +98,7 @@ async def test_a_process_pool_of_the_test_is_rejected(running: Cluster) -> None:
     with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
         assert pool.submit(pow, 2, 3).result() == 8
         with pytest.raises(UsageError, match=r"process pool.*run\(\)"):
-            await running.call(asyncio.to_thread, pool.submit, pow, 2, 10)
+            await running.call(asyncio.to_thread, lambda: pool.submit(pow, 2, 10))
 
 
 def test_local_tools_and_allowed_programs_run(run: Callable[[Check], None]) -> None:

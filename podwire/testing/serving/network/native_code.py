@@ -70,11 +70,6 @@ def describe_escape(call: Call) -> str | None:
     return f"native code ({Path(call.library).name}) to {action} {target} on the host's network"
 
 
-def is_enabled() -> bool:
-    """Return True."""
-    return True
-
-
 def _allows(call: Call) -> bool:
     if call.is_background:
         return _allows_in_background(call, threading.get_native_id())
