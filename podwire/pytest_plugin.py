@@ -60,13 +60,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> None:
     """Begin a test."""
-    run_state(item.config).begin_test(item, nextitem)
+    run = run_state(item.config)
+    run.next_item = nextitem
+    run.begin_test(item)
     phases.reinstate_patches()
 
 
 # Runs after pytest's check for skip markers, which is tryfirst, and before it sets fixtures up.
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Prepare a test as its markers specify."""
+    if (run := run_state(item.config)).test is None:  # a plugin runs the test again
+        run.begin_test(item)
+        terminal_summary.forget_results(item)
     if item.get_closest_marker("podwire") is not None:
         phases.set_up_marked(item)
 
@@ -79,30 +84,40 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 
 
 @pytest.hookimpl(hookwrapper=True, trylast=True)
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None]:
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, Any, None]:
     """Give a test its event loop and its seed."""
     with phases.calling(pyfuncitem):
-        yield
+        outcome = yield
+    if outcome.excinfo is not None:
+        phases.reject_unused(outcome.excinfo[1])
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Conclude a call that has passed."""
+    __tracebackhide__ = True
     # This finalizer runs after other plugins' teardown, and before that of the fixtures.
     item.addfinalizer(phases.reinstate_patches)
     phases.conclude_call(item)
 
 
-@pytest.hookimpl(hookwrapper=True)
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item) -> None:
+    """Conclude a teardown that has passed."""
+    __tracebackhide__ = True
+    phases.conclude_teardown(item)
+
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, Any, None]:
     """Add the state of the cluster to the report of a failure, and end a test after teardown."""
+    if call.when == "teardown" and call.excinfo is not None:
+        phases.reject_unused(call.excinfo.value)
     outcome = yield
     if outcome.excinfo is not None:
         return
     report, test = outcome.get_result(), state_of(item)
-    if report.when == "setup":
-        phases.conclude_setup(item)
-    if report.failed:
+    if failure_report.has_failed(test, report):
         error = None if call.excinfo is None else call.excinfo.value
         failure_report.add_sections(test, report, error)
     if report.when == "teardown":

@@ -21,7 +21,7 @@ def outcome_of(failure: str = "", steps: tuple[Step, ...] = ()) -> Outcome:
         lengths_s=(1,),
         virtual_s=1,
         hosts=(),
-        served_errors=(),
+        warnings=(),
         reached={},
         labels={},
         setup_files=frozenset(),

@@ -15,8 +15,11 @@ and a ``reporter``: once, or many times in ``forks``, for a ``fault_search`` or 
 ``cluster_watch`` follows all clusters for the reports, and ``loop_advice`` says how a test gets
 onto the event loop of a fixture.  ``fixture_advice`` explains the fixtures that pytest rejects.
 
+On both clocks, each run of a search or a replay is a ``forked_run`` that pytest judges, and
+``fixture_scopes`` leaves the function-scoped fixtures to it.  ``attempt`` prepares such a fork in
+virtual time, and ``real_run`` in real time, where it has a separate cluster.
+
 A virtual-time test runs in two steps: start the cluster, then reseed and run.  A search forks at
-the first ``chaos()`` block, or else between these steps.  In real time, each run is a fork with
-separate fixtures and a separate cluster (``real_run``).  A regression check adds the nearby runs of
-``search/core/neighbors.py``, whose faults follow lines of code (``search/core/anchors.py``).
+the first ``chaos()`` block, or else between these steps.  A regression check adds the nearby runs
+of ``search/core/neighbors.py``, whose faults follow lines of code (``search/core/anchors.py``).
 """

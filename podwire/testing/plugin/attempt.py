@@ -1,44 +1,41 @@
-"""What the workers of a search do: start the cluster, fork for each run, and report its outcome."""
+"""What the workers of a search in virtual time do: start the cluster, and fork for each run."""
 
 from __future__ import annotations
 
 import contextlib
 import tempfile
-import traceback
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-import pytest
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.cpython.forked_loop import loop_kept_across_fork
-from podwire.testing.instances.errors import failure_of
-from podwire.testing.labels import LISTENERS, TABLES
-from podwire.testing.plugin.state import state_of
+from podwire.testing.labels import LISTENERS
+from podwire.testing.plugin.fixture_scopes import forget_function_fixtures, is_shared_loop
+from podwire.testing.plugin.fixtures import DeferredFixtures
+from podwire.testing.plugin.forked_run import ForkedRun
 from podwire.testing.search import lines
-from podwire.testing.search.failure import Failure
 from podwire.testing.search.file_events import FileEvents
 from podwire.testing.search.plan import ChaosPlan
-from podwire.testing.search.runs import Outcome
 from podwire.testing.search.setup_effects import SetupEffects
 from podwire.testing.search.shared_files import RunFiles, SharedFiles
 from podwire.testing.search.snapshots import DirectorySnapshot
 from podwire.testing.simulation.membership import member_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Generator, Sequence
+
+    import pytest
 
     from podwire.testing.plugin.virtual import VirtualTest
     from podwire.testing.search.core.reactor import CodeLocation
-    from podwire.testing.search.runs import Run
+    from podwire.testing.search.runs import Outcome, Run
 
 
-class Attempt:
-    """Each run gets the files in ``roots`` as they were when ``fork`` was called."""
+class Attempt(ForkedRun):
+    """Each run gets the worker's temporary files as they were when ``fork`` was called."""
 
     def __init__(
         self,
         test: VirtualTest,
-        roots: Sequence[Path],
         fork: Callable[[], Run],
         may_share_setup: bool,
         shared_files: SharedFiles,
@@ -48,12 +45,18 @@ class Attempt:
 
         ``packages`` are the paths of the installed packages whose lines runs report.
         """
+        super().__init__(test.item, ChaosPlan(), Path(tempfile.gettempdir(), "pytest"))
+        # The pytest process repeats a failure for its report, and this style is the fastest.
+        test.item.config.option.tbstyle = "native"
+        # A test that has passed a replay file to ``schedule()`` has already run.
+        forget_function_fixtures(test.item)
+        test.fixtures = DeferredFixtures()
         self._packages = packages
         self._may_share_setup = may_share_setup
-        self._test, self._roots, self._fork = test, roots, fork
+        self._test, self._fork = test, fork
         # The cluster lives until the process ends.
         self._stack = contextlib.ExitStack()
-        self._simulation = self._stack.enter_context(test.start())
+        self._simulation = test.simulation = self._stack.enter_context(test.start())
         self._events, self._files = FileEvents(), RunFiles(shared_files)
         self._effects: SetupEffects | None = None
         self._shares_setup = False
@@ -61,68 +64,68 @@ class Attempt:
 
     def run(self) -> Outcome:
         """Return only in the forks."""
-        test, labels = self._test, dict[str, bool]()
-        TABLES.append(labels)
+        test, plan = self._test, self.plan
         lines.watch(self._simulation, self._packages)
-        test.before_test, test.before_first_block = self._observe_setup, self._share_setup
-        test.follow(plan := ChaosPlan())
+        test.before_test, test.before_first_block = self._begin_test, self._share_setup
+        test.follow(plan)
         self._fork_for_each_run()
-        failure, text, is_skipped, began_at = "", "", False, self._simulation.loop.time()
-        described = None
-        try:
-            test.run(self._simulation, describe=False)
-        except pytest.skip.Exception:
-            is_skipped = True
-        except BaseException as error:
-            failure, text = failure_of(error), "".join(traceback.format_exception(error))
-            described = Failure.of(error)
+        # The first run of a search tries to share its setup, and that of a replay has no lengths.
+        if self._tries_to_share() or plan.lengths_s is None:
+            self._effects = SetupEffects(self._simulation, self._events, self._files)
+        began_at = self._simulation.loop.time()
+        self.run_phases()
         self._events.listeners.clear()
         self._files.end()
-        return Outcome(
-            failure,
-            is_skipped,
-            text,
-            injected=(*plan.injected,),
-            lengths_s=(*plan.measured_s,),
-            virtual_s=self._simulation.loop.time() - began_at,
-            hosts=(*sorted(plan.hosts),),
-            served_errors=tuple((each.place, each.text) for each in test.errors),
-            reached=plan.reached or {},
-            labels=labels,
+        outcome = self._outcome(self._simulation.loop.time() - began_at)
+        return outcome._replace(
             setup_files=frozenset(file for file, line in self._setup_sites if line),
             shares_setup=self._shares_setup,
             needs_teardown=plan.teardown.is_noticed
-            or (plan.teardown.has_skipped and failure != ""),
-            error=described,
-            scopes=(*plan.scopes,),
-            effective=(*plan.effective,),
-            packets=(*plan.packets,),
-            anchored=tuple(plan.anchored or ()),
-            scheduled=(*state_of(test.item).scheduled.items(),),
+            or (plan.teardown.has_skipped and outcome.failure != ""),
+            is_only_reported=self._is_only_reported(),
+            needs_turns=self._effects is not None and self._effects.of_fixtures,
         )
+
+    def _is_only_reported(self) -> bool:
+        finding = self._failure or self._expected_failure
+        if finding is None or finding.report.when == "setup":
+            return False
+        return finding.error is None or finding.error is not self._test.raised
+
+    @contextlib.contextmanager
+    def setting_up(self, definition: Any, request: pytest.FixtureRequest) -> Generator[None]:
+        """See ``ForkedRun``.  Runs can share the loop of pytest-asyncio, which they never use."""
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(super().setting_up(definition, request))
+            if self._effects is not None and is_shared_loop(definition.argname):
+                stack.enter_context(self._effects.ignoring_descriptors())
+            yield
 
     def _fork_for_each_run(self) -> None:
         self._events.listeners.clear()
-        snapshots = [*map(DirectorySnapshot, (Path(tempfile.gettempdir()), *self._roots))]
-        for snapshot in snapshots:
-            snapshot.release()
+        snapshot = DirectorySnapshot(Path(tempfile.gettempdir()))
+        snapshot.release()
         run = self._fork()
-        for snapshot in snapshots:
-            snapshot.restore()
+        snapshot.restore()
         self._files.begin()
         self._events.listeners.append(self._files.note)
-        run.apply_to(self._test.plan)
+        run.apply_to(self.plan)
         self._test.limit_s = run.limit_s
 
-    def _observe_setup(self) -> None:
-        if self._may_share_setup and self._test.plan.setup_seed is not None:
-            self._effects = SetupEffects(self._simulation, self._events, self._files)
+    def _tries_to_share(self) -> bool:
+        return self._may_share_setup and self.plan.setup_seed is not None
+
+    def _begin_test(self) -> None:
+        if self._effects is not None:
+            self._effects.begin_test()
+        if self._tries_to_share():
             LISTENERS.append(self._setup_sites.add)
 
     def _share_setup(self) -> None:
-        """Let this and all later runs begin here, if the test allows it."""
+        """Let this and all later runs begin here, if the test and its fixtures allow it."""
         LISTENERS.clear()
-        self._shares_setup = self._effects is not None and self._effects.end()
+        is_shareable = self._effects is not None and self._effects.end()
+        self._shares_setup = is_shareable and self._tries_to_share()
         if self._shares_setup:
             with loop_kept_across_fork(self._simulation.loop), member_of(None):
                 self._fork_for_each_run()

@@ -13,7 +13,8 @@ import weakref
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.user_warnings import issue_warning
+import pytest
+
 from podwire.testing import report
 from podwire.testing.backends.processes import RealTime
 from podwire.testing.plugin.loop_advice import LoopOwner
@@ -22,8 +23,6 @@ from podwire.testing.stopped_loops import explain, stopped_replicas
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Generator, Sequence
-
-    import pytest
 
     from podwire.testing.cluster import Cluster
     from podwire.testing.plugin.state import RunState
@@ -61,7 +60,10 @@ class ClusterWatch:
         """See ``Observer``."""
         if cluster._chaos.on_schedule is None:  # a test in virtual time may have set its own
             cluster._chaos.on_schedule = self._run.note_schedule
-        if isinstance(cluster._machines, RealTime):
+        is_real = isinstance(cluster._machines, RealTime)
+        if self._run.test is not None and not self._run.fixtures_in_setup:
+            self._run.test.started_clocks.add("real" if is_real else "virtual")
+        if is_real:
             self._running[cluster] = _Running(next(reversed(self._run.fixtures_in_setup), None))
             report.begin_period(cluster)
         elif not self._has_own_reporter(cluster):
@@ -131,21 +133,24 @@ class ClusterWatch:
                 if not event.is_set()
             ]
 
-    def warn_of_real_time(self, item: pytest.Item) -> None:
-        """Warn that virtual time or a search does not apply to the cluster of a wider fixture."""
+    def check_real_time(self, item: Any) -> None:
+        """Raise pytest.UsageError if a marker cannot apply to the cluster of a test's fixture."""
+        info = item._fixtureinfo
+        automatic = {None, *info.initialnames} - {*info.argnames}
         for cluster in self._of(item):
-            if fixture := self._running[cluster].fixture:
-                issue_warning(
+            if (fixture := self._running[cluster].fixture) not in automatic:
+                raise pytest.UsageError(
                     'time="virtual", explore and replay need a new cluster for each run, so they '
                     f"do not apply to the cluster of the fixture {fixture!r}: use podwire_cluster",
                 )
 
-    def end_test(self, item: pytest.Item, cleaned: Cluster | None) -> None:
-        """Warn of the faults that a test has left, unless its fixture has ``cleaned`` them up."""
+    def check_healed(self, item: pytest.Item, cleaned: Cluster | None) -> None:
+        """Fail a test that has left a fault, unless its fixture has ``cleaned`` the cluster up."""
+        __tracebackhide__ = True
         for cluster, running in [*self._running.items()]:
             for text, span in () if cluster is cleaned else cluster._journal.active_faults():
                 if not any(span is each for each in running.inherited):
-                    issue_warning(
+                    raise AssertionError(
                         f"{item.name} has left the fault '{text}' active, so it affects later "
                         "tests: exit the fault's block in the test, or use the fixture "
                         "podwire_shared, which heals it",

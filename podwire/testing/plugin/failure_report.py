@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
@@ -13,9 +13,16 @@ if TYPE_CHECKING:
 
     from podwire.testing.plugin.state import TestState
 
+XPASS: Final = "[XPASS(strict)] "
+
 
 def add_sections(test: TestState, report: Any, error: BaseException | None) -> None:
     """Add the faults of the failed run, remedies, and the state of the clusters."""
+    if (virtual := test.virtual) is not None:
+        # A simulation cannot be described from here, so the report of the whole call follows.
+        virtual.has_failed_subtest |= virtual.is_running
+        if virtual.is_running or test.forked_run is not None:
+            return
     if report.when == "call" and not has_passed_unexpectedly(report):
         _add_failed_run(test, report, error)
     report.sections += _titled(_fixture_advice(test.item, error))
@@ -24,9 +31,16 @@ def add_sections(test: TestState, report: Any, error: BaseException | None) -> N
     test.pending_sections = {}
 
 
+def has_failed(test: TestState, report: Any) -> bool:
+    """Return whether a report needs sections; pytest fails a call for its subtests only later."""
+    virtual = test.virtual
+    has_failed_subtest = virtual is not None and virtual.has_failed_subtest
+    return bool(report.failed or (report.when == "call" and has_failed_subtest))
+
+
 def has_passed_unexpectedly(report: Any) -> bool:
     """Return whether a test has failed only because of ``xfail(strict=True)``."""
-    return isinstance(report.longrepr, str) and report.longrepr.startswith("[XPASS(strict)]")
+    return isinstance(report.longrepr, str) and report.longrepr.startswith(XPASS)
 
 
 def _titled(sections: Mapping[str, str]) -> list[tuple[str, str]]:

@@ -9,13 +9,13 @@ import pytest
 
 from podwire.emulator.base.clock import unfrozen_s
 from podwire.emulator.base.user_warnings import issue_warning
-from podwire.testing.instances.errors import failure_of, warn
+from podwire.testing.instances.errors import failure_of
 from podwire.testing.plugin import long_searches
 from podwire.testing.plugin.fixture_labels import labels_of
-from podwire.testing.plugin.forks import NO_REPLAY, forks_of, prepare
+from podwire.testing.plugin.forks import NO_REPLAY, forks_of, prepare, repeat_here
 from podwire.testing.plugin.found_failure import FoundFailure, show_now
 from podwire.testing.plugin.regression import replay_files
-from podwire.testing.plugin.replay import files_of_marker, plan_of, replay_of, report_scheduled
+from podwire.testing.plugin.replay import files_of_marker, replay_of, report_scheduled
 from podwire.testing.plugin.search_options import (
     from_controller,
     guiding_paths,
@@ -52,10 +52,7 @@ def replay_or_search(test: VirtualTest) -> None:
     __tracebackhide__ = True
     config, options = test.item.config, test.settings.options
     file = replay_of(config)
-    if file is not None and file.replay.seed is None:  # a plain schedule
-        test.follow(plan_of(file.replay, test.settings))
-        test.run_once()
-    elif file is not None:
+    if file is not None:
         replay_files(test, [file], is_last_step=True)
     elif "explore" in options:
         if part_of(test.item).remainder == 0:  # one worker is enough for these
@@ -74,20 +71,19 @@ def _search(test: VirtualTest) -> None:
     result = _explore(test)
     test.summary, run, outcome = result.summary, result.run, result.outcome
     if run is None or outcome is None:
-        for text in result.served_errors:
-            warn(text)
         return
     if isinstance(outcome, Died):
         test.summary = ""
         pytest.fail(f"{result.summary[:-1]}: {outcome.reason}", pytrace=False)
-    prepare(test, run)
     if not result.replays:
+        prepare(test, run)
         test.plan.injected += run.choice.steps or ()
     else:
         try:
-            test.run_once()
+            repeat_here(test, run, outcome)
         except BaseException as error:
-            if outcome.failure and failure_of(error) != outcome.failure:
+            is_raised = outcome.failure and not outcome.is_only_reported
+            if is_raised and failure_of(error) != outcome.failure:
                 test.summary = unconfirmed(test.summary)
                 test.summary += f"\n{NO_REPLAY} The search saw:\n{outcome.traceback}"
             raise
@@ -152,6 +148,8 @@ def search(
         lines += coverage.lines_of(tally.coverage, tally.traffic)
     item.user_properties.append((SEARCH_PROPERTY, "\n  ".join(lines)))
     recorder.publish("passed", failure="" if result.run is None else result.summary)
+    for text in tally.warnings if result.run is None else ():
+        issue_warning(text)
     return result
 
 

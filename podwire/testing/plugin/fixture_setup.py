@@ -21,7 +21,9 @@ def setting_up(definition: Any, request: pytest.FixtureRequest) -> Generator[Non
     run = run_state(request.config)
     virtual = None
     if definition.scope == "function":
-        virtual = state_of(request.node).virtual
+        test = state_of(request.node)
+        test.function_fixtures.add(definition)
+        virtual = test.virtual
     else:
         run.wider_fixtures.add(definition)
     if uses_cluster(request.node):
@@ -29,7 +31,9 @@ def setting_up(definition: Any, request: pytest.FixtureRequest) -> Generator[Non
     with contextlib.ExitStack() as stack:
         if virtual is not None:
             stack.enter_context(virtual.fixtures.intercept(definition, request))
-        if run.has_searches:
+        if run.test is not None and run.test.forked_run is not None:
+            stack.enter_context(run.test.forked_run.setting_up(definition, request))
+        elif run.has_searches:
             from podwire.testing.plugin.fixture_labels import recording
 
             stack.enter_context(recording(definition))

@@ -31,7 +31,7 @@ class Deferred:
     def __getattr__(self, name: str) -> NoReturn:
         if name.startswith("_"):
             raise AttributeError(name)
-        raise _requested_dynamically(self.definition.argname)
+        raise requested_dynamically(self.definition.argname)
 
 
 class DeferredFixtures:
@@ -55,7 +55,7 @@ class DeferredFixtures:
 
         def placeholder(**arguments: Any) -> Deferred:
             if self._is_running:
-                raise _requested_dynamically(definition.argname)
+                raise requested_dynamically(definition.argname)
             if function is not original:  # without the arguments that pytest-asyncio added
                 names = inspect.signature(function).parameters
                 arguments = {name: arguments[name] for name in arguments if name in names}
@@ -110,11 +110,16 @@ def check_scopes(item: Any, owner: str = "each test in virtual time") -> None:
         is_automatic = name in info.initialnames and name not in info.argnames
         if definition.scope == "function" or is_automatic:
             continue
-        if _is_async(_unwrapped(definition.func)):
+        if is_async_fixture(definition):
             raise pytest.UsageError(
                 f"the async fixture {name!r} has scope {definition.scope!r}, but {owner} has a "
                 "separate event loop: use scope 'function', or make the fixture synchronous"
             )
+
+
+def is_async_fixture(definition: Any) -> bool:
+    """Return whether the function of a fixture is asynchronous."""
+    return _is_async(_unwrapped(definition.func))
 
 
 def _is_async(function: object) -> bool:
@@ -128,7 +133,8 @@ def _unwrapped(function: Any) -> Any:
     return function
 
 
-def _requested_dynamically(name: str) -> pytest.UsageError:
+def requested_dynamically(name: str) -> pytest.UsageError:
+    """Return the error for a fixture that is requested too late for the simulation."""
     return pytest.UsageError(
         f"request.getfixturevalue() cannot set up the fixture {name!r} in virtual time: name it "
         "as an argument instead"

@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING, Final
 from podwire import features
 from podwire.testing.backends.leftovers import create_directory
 from podwire.testing.plugin.attempt import Attempt
-from podwire.testing.plugin.own_files import own_directories
+from podwire.testing.plugin.forked_run import end_like, learn_from
 from podwire.testing.plugin.search_options import from_controller
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.runs import Outcome, Run
 from podwire.testing.search.shared_files import SharedFiles, files_open_for_writing
-from podwire.testing.search.snapshots import DirectorySnapshot
-from podwire.testing.search.workers import Workers, worker_count
+from podwire.testing.search.workers import Died, Workers, worker_count
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
@@ -48,28 +47,29 @@ def forks_of(
     test: VirtualTest, *, may_share_setup: bool, packages: Sequence[str] = ()
 ) -> Generator[Workers[Run, Outcome]]:
     """Provide workers for the runs of a test, and restore its files afterwards."""
-    # There is one tmp_path, so runs that use it take turns.
-    roots = own_directories(test)
-    snapshots = [*map(DirectorySnapshot, roots)]
     features.load(*PRELOADED_FEATURES)
     for name in PRELOADED:
         importlib.import_module(name)
     folder = create_directory()
-    parallel = 1 if snapshots else cpu_share(test.item.config)
-    files = SharedFiles(folder, roots, files_open_for_writing(_output_files(test.item.config)))
+    files = SharedFiles(folder, files_open_for_writing(_output_files(test.item.config)))
     workers = Workers[Run, Outcome](
-        parallel,
+        cpu_share(test.item.config),
         folder,
-        lambda fork: Attempt(test, roots, fork, may_share_setup, files, packages).run(),
+        lambda fork: Attempt(test, fork, may_share_setup, files, packages).run(),
         files,
     )
+
+    def on_result(outcome: Outcome) -> None:
+        learn_from(test.item, outcome)
+        if outcome.needs_turns:
+            workers.take_turns()
+
+    workers.on_result = on_result
     try:
         yield workers
     finally:
         workers.close()
         shutil.rmtree(folder, ignore_errors=True)
-        for snapshot in snapshots:
-            snapshot.restore()
 
 
 def prepare(test: VirtualTest, run: Run) -> None:
@@ -77,6 +77,19 @@ def prepare(test: VirtualTest, run: Run) -> None:
     test.follow(plan := ChaosPlan())
     run.apply_to(plan)
     test.limit_s = run.limit_s
+
+
+def repeat_here(test: VirtualTest, run: Run, outcome: Outcome | Died) -> None:
+    """Execute a run of the forks in the pytest process, and raise its failure."""
+    __tracebackhide__ = True
+    prepare(test, run)
+    if isinstance(outcome, Died) or not outcome.is_only_reported:
+        test.run_with_fixtures()
+        return
+    # pytest reports this failure again, but possibly only after the teardown.
+    test.failure = outcome.error
+    test.run_with_fixtures(is_failing=True)
+    end_like(outcome)
 
 
 def _output_files(config: pytest.Config) -> list[os.stat_result]:

@@ -14,10 +14,11 @@ import pytest
 from podwire.emulator.base.cpython.collector import COLLECTOR
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.plugin.search_options import options_of
+from podwire.testing.plugin.state import requests_fixture
 from podwire.testing.start_date import normalized_date
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
 WHERE: Final = "@pytest.mark.podwire"
 # The arguments that configure the run of the test instead of its cluster.
@@ -148,8 +149,8 @@ def check_names(where: str, settings: Mapping[str, Any], *extra: str) -> None:
 
 def check_shared(item: pytest.Item, settings: Settings) -> None:
     """Raise pytest.UsageError if a marker tries to configure the cluster that all tests share."""
-    fixtures = getattr(item, "fixturenames", ())
-    name = next((each for each in ("podwire_shared", "podwire_session") if each in fixtures), None)
+    fixtures, shared = getattr(item, "fixturenames", ()), ("podwire_shared", "podwire_session")
+    name = next((each for each in shared if requests_fixture(item, each)), None)
     if name is None:
         return
     if settings.is_virtual:
@@ -174,6 +175,19 @@ def check_unused(item: pytest.Item) -> None:
                 f"{WHERE} sets {names}, but the test has no cluster: add the fixture "
                 "podwire_cluster to its arguments"
             )
+
+
+def check_started(item: pytest.Item, clocks: Collection[str]) -> None:
+    """Raise pytest.UsageError if a synchronous test has started clusters that its marker missed.
+
+    ``clocks`` has their values of ``time``.
+    """
+    settings = settings_of(item)
+    if settings.is_virtual and clocks and (settings.is_repeated or "real" in clocks):
+        raise pytest.UsageError(
+            f"{WHERE} of the class or module has no effect on the cluster of this synchronous "
+            "test: make the test 'async def', or move it out of the marker's reach"
+        )
 
 
 def _cluster_names(arguments: Mapping[str, Any]) -> str:

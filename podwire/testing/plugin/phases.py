@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from podwire.testing.plugin.state import run_state, state_of, uses_cluster
+from podwire.testing.plugin.state import requests_fixture, run_state, state_of, uses_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -22,6 +22,13 @@ def reinstate_patches() -> None:
     """Keep served code in its pods if a plugin has reset attributes, as pytest-socket does."""
     if replacements := sys.modules.get("podwire.testing.patches.replacements"):
         replacements.reinstate()
+
+
+def reject_unused(error: BaseException | None = None) -> None:
+    """Raise for the calls that lack ``with`` or ``await``, or add them to the phase's ``error``."""
+    __tracebackhide__ = True
+    if unawaited := sys.modules.get("podwire.testing.unawaited"):
+        unawaited.reject_unused(error=error)
 
 
 def set_up_marked(item: pytest.Item) -> None:
@@ -42,6 +49,8 @@ def set_up_marked(item: pytest.Item) -> None:
         from podwire.testing.plugin.virtual import VirtualTest
 
         test.virtual = VirtualTest.of(item, settings)
+        if test.virtual is not None:
+            test.virtual.take_over_if_repeated()
     elif settings.is_repeated and isinstance(item, pytest.Function):
         from podwire.emulator.base.real_time import require_linux
 
@@ -53,11 +62,12 @@ def set_up_marked(item: pytest.Item) -> None:
             test.real.take_over()
 
 
-def conclude_setup(item: pytest.Item) -> None:
-    """Warn if virtual time or a search has no cluster but that of a wider fixture."""
-    test, watch = state_of(item), run_state(item.config).watch
-    if (test.virtual or test.real) and watch is not None and not uses_cluster(item):
-        watch.warn_of_real_time(item)
+def conclude_teardown(item: pytest.Item) -> None:
+    """Fail a test whose fixtures have made calls without effect, or that has left a fault."""
+    __tracebackhide__ = True
+    reject_unused()
+    if (watch := run_state(item.config).watch) is not None:
+        watch.check_healed(item, state_of(item).cluster)
 
 
 @contextlib.contextmanager
@@ -136,11 +146,13 @@ def conclude_call(item: pytest.Item) -> None:
 
     Until now, the test could still request a cluster.
     """
+    __tracebackhide__ = True
+    reject_unused()
     test = state_of(item)
-    if test.real is not None:  # the test has run only in forks
+    if test.real is not None or test.forked_run is not None:  # a search reports its own files
         return
     mismatches = run_state(item.config).session_mismatches
-    if mismatches and "podwire_session" in getattr(item, "fixturenames", ()):
+    if mismatches and requests_fixture(item, "podwire_session"):
         from podwire.testing.plugin.attach_option import note_reasons
 
         note_reasons(item, mismatches)
@@ -153,6 +165,8 @@ def conclude_call(item: pytest.Item) -> None:
 
         report_scheduled(item, test.scheduled.items(), runs=1)
     if item.get_closest_marker("podwire") is not None and not test.has_own_cluster:
-        from podwire.testing.plugin.marker import check_unused
+        from podwire.testing.plugin.marker import check_started, check_unused
 
         check_unused(item)
+        if test.virtual is None:
+            check_started(item, test.started_clocks)

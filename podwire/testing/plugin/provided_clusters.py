@@ -11,6 +11,7 @@ import pytest
 from podwire.emulator.base.private_loop import run_on_private_loop
 from podwire.testing.plugin.marker import check_names, settings_of
 from podwire.testing.plugin.state import run_state, state_of
+from podwire.testing.plugin.terminal_summary import KEPT_PROPERTY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping
@@ -28,13 +29,11 @@ def own_cluster(item: pytest.Item) -> Generator[Cluster]:
     settings, test = settings_of(item), state_of(item)
     test.has_own_cluster = True
     if settings.is_virtual:
-        from podwire import Cluster
         from podwire.testing.plugin.virtual import not_async
 
         if test.virtual is None:
             raise not_async()
-        test.virtual.cluster = Cluster(**settings.cluster)
-        yield test.virtual.cluster  # the test's own loop starts it
+        yield test.virtual.provide_cluster()
         return
     if not settings.is_repeated:
         with _attached(test, settings.cluster) as cluster:
@@ -63,13 +62,14 @@ def _from_pool(test: TestState, arguments: dict[str, Any]) -> Generator[Cluster]
     finally:
         if not (test.has_failed and outlive):
             pool.give_back(cluster)
-        elif run.watch is not None:
-            run.watch.on_stopping(cluster)  # it does not concern later tests
+        else:
+            test.item.user_properties.append((KEPT_PROPERTY, f"podwire down --name {cluster.name}"))
+            run.observer().on_stopping(cluster)  # it does not concern later tests
 
 
 def _next_arguments(test: TestState) -> dict[str, Any] | None:
     """Return those of the next test's cluster, if it is certain to need a new one in real time."""
-    item = test.next_item
+    item = run_state(test.item.config).next_item
     if item is None or run_state(item.config).attaches:
         return None
     if "podwire_cluster" not in getattr(item, "fixturenames", ()):

@@ -1,14 +1,13 @@
 """The marker's ``explore`` and ``replay`` in real time.
 
-The pytest process sets up only the fixtures whose scope is wider than the test.  In place of the
-test, it then runs the search, and each run is a fork with its own function-scoped fixtures; see
-``real_run``.  A failure may not recur, so it is not repeated here: the report of a failed fork
-replaces that of the pytest process.
+Each run is a fork with its own cluster; see ``real_run``.  A failure may not recur, so it is not
+repeated here: the report of a failed fork replaces that of the pytest process.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import pytest
@@ -16,14 +15,15 @@ import pytest
 from podwire import features
 from podwire.emulator.base.version import VERSION
 from podwire.testing.backends.leftovers import remove_leftovers
-from podwire.testing.instances.errors import warn
 from podwire.testing.patches.installer import assign
 from podwire.testing.plugin.fault_search import search
+from podwire.testing.plugin.fixture_scopes import take_over
 from podwire.testing.plugin.fixtures import check_scopes
+from podwire.testing.plugin.forked_run import end_like, learn_from
 from podwire.testing.plugin.forks import workers_on_host
 from podwire.testing.plugin.found_failure import FoundFailure
 from podwire.testing.plugin.marker import WHERE
-from podwire.testing.plugin.real_run import RealRun, forget_shared_loops, is_shared_loop
+from podwire.testing.plugin.real_run import RealRun
 from podwire.testing.plugin.replay import (
     check_blocks,
     files_of_marker,
@@ -33,7 +33,7 @@ from podwire.testing.plugin.replay import (
     report_scheduled,
 )
 from podwire.testing.plugin.spreading import part_of
-from podwire.testing.plugin.state import run_state
+from podwire.testing.plugin.state import requests_fixture, run_state
 from podwire.testing.search import verdicts
 from podwire.testing.search.mode import Mode
 from podwire.testing.search.plan import ChaosPlan
@@ -71,8 +71,6 @@ class RealTest:
     def __init__(self, item: pytest.Function, settings: Settings) -> None:
         features.load("diagnosis", "reports", "yaml")  # for all forks
         self._item, self._settings = item, settings
-        # Only in a fork: the run that it executes.
-        self.run: RealRun | None = None
         # What ``replay.add_section`` reports about a failure.
         self.summary = ""
         self.plan = ChaosPlan()
@@ -86,33 +84,13 @@ class RealTest:
 
     def take_over(self) -> None:
         """Replace the setup and the call of the test; raise pytest.UsageError."""
-        item = self._item
-        _check(item)
-        assign("pytest.Function: setup", item, self._set_up_wider_fixtures)
-        assign("pytest.Function: runtest", item, self._call)
-
-    def release(self) -> None:
-        """Give the test its own setup and call again."""
-        for name in ("setup", "runtest"):
-            vars(self._item).pop(name, None)
-
-    def _set_up_wider_fixtures(self) -> None:
-        __tracebackhide__ = True
-        definitions = self._item._fixtureinfo.name2fixturedefs
-        for name in self._item.fixturenames:
-            is_wider = name in definitions and definitions[name][-1].scope != "function"
-            if is_wider and not is_shared_loop(name):
-                self._item._request.getfixturevalue(name)
+        _check(self._item)
+        take_over(self._item, self._call)
 
     def _execute(self, run: Run, sandbox: Sandbox) -> None:
-        """Execute a run in a fork, which leaves the loops and clusters of pytest alone."""
-        self.release()
-        self.run = RealRun(self._item, run, sandbox)
-        state = run_state(self._item.config)
-        forget_shared_loops(state.wider_fixtures)
-        state.forget_clusters()
-        self.run.execute()
-        state.close()
+        """Execute a run in a fork."""
+        RealRun(self._item, run, sandbox).execute()
+        run_state(self._item.config).close()
 
     def _call(self) -> None:
         """Replay the file of the command line, or else the marker's files and then search."""
@@ -127,6 +105,7 @@ class RealTest:
         if "name" in self._settings.cluster:
             concurrency = 1  # two clusters cannot have the same name
         pool = RealPool(self._execute, find_resources(workers_on_host(item.config)), concurrency)
+        pool.on_result = functools.partial(learn_from, item)
         with contextlib.closing(pool):
             for file in files:
                 self._replay(pool, file)
@@ -151,12 +130,10 @@ class RealTest:
         )
         result = search(self._item, file, self._settings, pool, mode)
         if result.run is None or result.outcome is None:
-            for text in result.served_errors:
-                warn(text)
-        elif isinstance(result.outcome, Died):
+            return
+        if isinstance(result.outcome, Died):
             pytest.fail(f"{result.summary[:-1]}: {result.outcome.reason}", pytrace=False)
-        else:
-            self._fail(result.summary, result.run, result.outcome)
+        self._fail(result.summary, result.run, result.outcome)
 
     def _replay(self, pool: RealPool, file: ReplayFile) -> None:
         """Repeat the run of a file, and raise its failure if it has one."""
@@ -188,14 +165,10 @@ class RealTest:
 
     def _fail(self, summary: str, run: Run, outcome: Outcome) -> NoReturn:
         """End the test as a fork has ended."""
-        if outcome.is_skipped:
-            pytest.skip(outcome.traceback)
         self.summary, self.failure, self._report = summary, outcome.error, outcome.report
         self.cluster_seed, self.limit_s = run.choice.seed, run.limit_s
         self.plan = plan_after(run, outcome, is_virtual=False)
-        if outcome.report is not None and "wasxfail" in outcome.report:
-            pytest.xfail(outcome.report["wasxfail"])
-        pytest.fail(outcome.traceback, pytrace=False)
+        end_like(outcome)
 
     def show_failed_run(self, report: Any) -> None:
         """Give the report of the search the traceback, output and sections of the failed run."""
@@ -226,8 +199,8 @@ def _check(item: pytest.Function) -> None:
         raise pytest.UsageError(f"{WHERE}: explore and replay cannot be combined with @given")
     if hasattr(item.cls, "defaultTestResult"):
         raise pytest.UsageError(f"{WHERE}: explore and replay do not support unittest.TestCase")
-    for name in ("podwire_shared", "podwire_session", "subtests"):
-        if name in item.fixturenames:
+    for name in ("podwire_shared", "podwire_session"):
+        if requests_fixture(item, name):
             raise pytest.UsageError(
                 f"{WHERE}: explore and replay cannot be combined with the fixture {name}"
             )

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from podwire.emulator.base.version import VERSION
-from podwire.testing.plugin.forks import NO_REPLAY, forks_of, prepare
+from podwire.testing.plugin.forks import NO_REPLAY, forks_of, repeat_here
 from podwire.testing.plugin.replay import (
     ReplayFile,
     check_blocks,
@@ -35,14 +35,12 @@ from podwire.testing.search.failure import Failure
 from podwire.testing.search.replay_file import read_if_replay
 from podwire.testing.search.reproduction import reproduce, run_of, with_anchors
 from podwire.testing.search.runs import Outcome, Run
-from podwire.testing.search.snapshots import DirectorySnapshot
 from podwire.testing.search.workers import Died
 from podwire.testing.simulation.simulation import default_jitter_us
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping, Sequence
+    from collections.abc import Generator, Sequence
     from contextlib import AbstractAsyncContextManager
-    from pathlib import Path
 
     from podwire.testing.plugin.virtual import VirtualTest
     from podwire.testing.search.replay_file import Replay
@@ -78,9 +76,8 @@ def _replay(test: VirtualTest, file: ReplayFile, *, runs_here: bool) -> None:
         pytest.fail(f"{file.name}: {LEFTOVERS}\n\n{outcome.traceback}", pytrace=False)
     remarks = verdicts.not_permitted(found.forbidden)
     if runs_here or not found.passed:
-        prepare(test, run_of(file.replay, test.limit_s))
         with _reporting(test, file, differences=()):
-            test.run_once()
+            repeat_here(test, run_of(file.replay, test.limit_s), outcome)
         check_blocks(file, len(test.plan.measured_s))
     elif isinstance(outcome, Outcome):
         check_blocks(file, len(outcome.scopes))
@@ -116,22 +113,14 @@ def record_scheduled_failure(test: VirtualTest, file: ReplayFile, error: BaseExc
     _record_failure(test, file, Failure.of(error), differences=())
 
 
-def check_scheduled(
-    test: VirtualTest, files: Sequence[ReplayFile], snapshots: Mapping[Path, DirectorySnapshot]
-) -> None:
-    """Try the runs of a passed test's file; ``snapshots`` has its directories before the test."""
+def check_scheduled(test: VirtualTest, files: Sequence[ReplayFile]) -> None:
+    """Try the runs of a passed test's file."""
     __tracebackhide__ = True
     if len(files) > 1 or test.plan.measured_s:
         remark = f"the test has other blocks of faults; for nearby runs, {USE_THE_MARKER}"
         report_scheduled(test.item, state_of(test.item).scheduled.items(), 1, remark)
         return
-    # The teardown of a fixture may expect the files that the test has written.
-    results = [*map(DirectorySnapshot, snapshots)]
-    for snapshot in snapshots.values():
-        snapshot.restore()
     _replay_scheduled(test, files[0])
-    for snapshot in results:
-        snapshot.restore()
 
 
 def _replay_scheduled(test: VirtualTest, file: ReplayFile) -> None:
@@ -212,9 +201,8 @@ def _raise_failure(test: VirtualTest, file: ReplayFile, found: Reproduction) -> 
         run_name = f"A nearby run of {file.name} ({'; '.join(found.differences)})"
     if isinstance(outcome, Died):
         pytest.fail(f"{run_name} ended abnormally: {outcome.reason}", pytrace=False)
-    prepare(test, found.run._replace(skips_teardown=False))
     with _reporting(test, file, found.differences):
-        test.run_once()
+        repeat_here(test, found.run._replace(skips_teardown=False), outcome)
     test.replayed, test.failure = file._replace(is_exact=not found.differences), outcome.error
     pytest.fail(f"{run_name} failed. {NO_REPLAY}\n\n{outcome.traceback}", pytrace=False)
 
@@ -226,7 +214,7 @@ def _reporting(test: VirtualTest, file: ReplayFile, differences: Sequence[str]) 
     try:
         yield
     except (Exception, pytest.fail.Exception) as error:
-        _record_failure(test, file, Failure.of(error), differences)
+        _record_failure(test, file, test.failure or Failure.of(error), differences)
         raise
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.testing.cluster import Cluster
     from podwire.testing.cluster_pool import ClusterPool
     from podwire.testing.plugin.cluster_watch import ClusterWatch
-    from podwire.testing.plugin.real_run import RealRun
+    from podwire.testing.plugin.forked_run import ForkedRun
     from podwire.testing.plugin.real_search import RealTest
     from podwire.testing.plugin.virtual import VirtualTest
     from podwire.testing.search.replay_file import Replay
@@ -28,22 +28,26 @@ _ATTRIBUTE: Final = "_podwire_state"
 
 
 class TestState:
-    """One test, from its setup to its teardown."""
+    """One attempt of a test, from its setup to its teardown; a rerun has a new one."""
 
     def __init__(self, item: pytest.Item) -> None:
         self.item = item
-        # The test that follows, whose cluster can start while this one runs.
-        self.next_item: pytest.Item | None = None
 
         # What runs the test instead of pytest.  At most one is set: ``virtual`` in virtual time,
         # and ``real`` for ``explore`` or ``replay`` in real time.
         self.virtual: VirtualTest | None = None
         self.real: RealTest | None = None
+        # The run of a search or a replay, if this process is its fork.
+        self.forked_run: ForkedRun | None = None
+        # The definitions of the function-scoped fixtures that have been set up.
+        self.function_fixtures: set[Any] = set()
 
         # The cluster in real time that a fixture has provided; ``virtual`` has its own.
         self.cluster: Cluster | None = None
         # Whether the test has requested ``podwire_cluster``, which its marker configures.
         self.has_own_cluster = False
+        # The values of ``time`` of the clusters that have started during the test.
+        self.started_clocks: set[str] = set()
         # The files of ``--podwire-capture``, which are kept only if the test fails.
         self.capture_files: Sequence[Path] = ()
         # The replay files that the test has passed to ``schedule()``, by their paths.
@@ -53,11 +57,6 @@ class TestState:
         self.has_failed = False
         # That description by title, until a report of pytest has taken it.
         self.pending_sections: dict[str, str] = {}
-
-    @property
-    def forked_run(self) -> RealRun | None:
-        """The run of a search in real time, if this process is its fork."""
-        return None if self.real is None else self.real.run
 
     @property
     def keeps_failed_cluster(self) -> bool:
@@ -72,11 +71,12 @@ class TestState:
             self.scheduled[source] = replay
 
     def release(self) -> None:
-        """Let go of the cluster, because pytest keeps every item until its run ends."""
-        if self.real is not None:
-            self.real.release()
-        self.cluster = self.virtual = self.real = None
-        self.scheduled = {}
+        """Detach this state from its item, which pytest keeps until its run ends."""
+        if self.real or self.virtual:
+            from podwire.testing.plugin.fixture_scopes import hand_back
+
+            hand_back(self.item)
+        del vars(self.item)[_ATTRIBUTE]
 
 
 class RunState:
@@ -89,6 +89,8 @@ class RunState:
 
         # The test that is running; None between tests.
         self.test: TestState | None = None
+        # The test that follows, whose cluster can start while this one runs.
+        self.next_item: pytest.Item | None = None
         # The names of the fixtures that are being set up, the innermost last.
         self.fixtures_in_setup: tuple[str, ...] = ()
         # The definitions of the fixtures with a wider scope than a test that have been set up.
@@ -107,17 +109,14 @@ class RunState:
         """Whether ``--podwire-attach`` names a running cluster for the tests."""
         return self._config.getoption("--podwire-attach") is not None
 
-    def begin_test(self, item: pytest.Item, next_item: pytest.Item | None) -> None:
+    def begin_test(self, item: pytest.Item) -> None:
         """Make a test the current one, and begin the period that its report covers."""
         self.test = state_of(item)
-        self.test.next_item = next_item
         if self.watch is not None:
             self.watch.begin_test()
 
     def end_test(self, test: TestState) -> None:
-        """Warn of the faults that a test has left after its teardown, and release it."""
-        if self.watch is not None:
-            self.watch.end_test(test.item, test.cluster)
+        """Release a test after its teardown."""
         self.test = None
         test.release()
 
@@ -179,4 +178,18 @@ def run_state(config: pytest.Config) -> RunState:
 
 def uses_cluster(node: object) -> bool:
     """Return whether a node of pytest is a test that requests one of ``CLUSTER_FIXTURES``."""
-    return not CLUSTER_FIXTURES.isdisjoint(getattr(node, "fixturenames", ()))
+    names = CLUSTER_FIXTURES.intersection(getattr(node, "fixturenames", ()))
+    return any(requests_fixture(node, name) for name in names)
+
+
+def requests_fixture(item: Any, name: str) -> bool:
+    """Return whether a test requests a fixture of the plugin, and not the user's of that name."""
+    info = getattr(item, "_fixtureinfo", None)
+    if info is None or name not in item.fixturenames:
+        return False
+    for definition in reversed(info.name2fixturedefs.get(name, ())):
+        if definition.func.__module__ == "podwire.pytest_plugin":
+            return True
+        if name not in definition.argnames:  # it does not extend the one that it overrides
+            break
+    return False

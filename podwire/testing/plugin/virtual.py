@@ -6,37 +6,44 @@ import asyncio
 import contextlib
 import functools
 import inspect
+import sys
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire import Cluster, features
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.rng import seeded_rng
 from podwire.testing.event_loop import USE_ASYNCIO
-from podwire.testing.instances.errors import COLLECTORS, ServedError
 from podwire.testing.plugin.debugging import traced
-from podwire.testing.plugin.fixtures import DeferredFixtures, check_scopes
+from podwire.testing.plugin.fixture_scopes import take_over, tear_down_function_fixtures
+from podwire.testing.plugin.fixtures import DeferredFixtures, check_scopes, requested_dynamically
 from podwire.testing.plugin.marker import WHERE
 from podwire.testing.plugin.reporter import Reporter
-from podwire.testing.plugin.single_run import run_or_search
-from podwire.testing.plugin.state import state_of
+from podwire.testing.plugin.single_run import run_single
+from podwire.testing.plugin.state import requests_fixture, run_state, state_of
 from podwire.testing.real_date_warning import watch_date_today
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.runs import ending_within
 from podwire.testing.serving.files import bound_methods
 from podwire.testing.serving.network.native_code import index_native_libraries
 from podwire.testing.simulation.simulation import Simulation
+from podwire.testing.unawaited import rejecting_unused
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping
 
-    from podwire.testing.cluster import Cluster
+    from podwire.testing.plugin import fault_search
     from podwire.testing.plugin.marker import Settings
     from podwire.testing.plugin.replay import ReplayFile
     from podwire.testing.search.failure import Failure
     from podwire.testing.search.plan import ScheduleHook
+else:
+    fault_search = features.deferred("testing.plugin.fault_search")
 
 DNS_START_S: Final = 1.0
+# The arguments of a marker that have no effect on a synchronous test.
+NEED_SIMULATION: Final = ("time", "explore", "replay", "time_limit", "start_date")
 
 
 class VirtualTest:
@@ -46,8 +53,17 @@ class VirtualTest:
         self.item = item
         self.settings = settings
         self.fixtures = DeferredFixtures()
-        # Set by the fixture podwire_cluster.
+        # The value of the fixture podwire_cluster.
         self.cluster: Cluster | None = None
+        # Set if step 1 precedes the setup of the fixtures, as it does in searches and replays.
+        self.simulation: Simulation | None = None
+        # Whether pytest only starts the runs of a search or a replay when it calls the test.
+        self.is_repeated = False
+        # Whether the test is running, whether a subtest has failed meanwhile, and what it raised.
+        self.is_running = self.has_failed_subtest = False
+        self.raised: BaseException | None = None
+        # Whether a fork has shown that the run fails, although the test raises nothing.
+        self._is_failing = False
         # The report's sections about the last failed run, by title.
         self.sections: dict[str, str] = {}
         # The limit of a run in virtual time, and what a search found.
@@ -57,7 +73,7 @@ class VirtualTest:
         # A replay file can replace the marker's seed and start date.
         self.cluster_seed = settings.seed
         self.start_date: str | None = settings.options.get("start_date")
-        # Whether runs start as those of a search do, and fail with the errors of served code.
+        # Whether runs start as those of a search do.
         self.is_searched = settings.is_repeated
         # Receives the arguments of ``schedule()``.
         self.on_schedule: ScheduleHook = state_of(item).note_schedule
@@ -69,24 +85,66 @@ class VirtualTest:
         self.before_first_block: Callable[[], None] = lambda: None
         # Changes ``limit_s`` for the run that is in progress.
         self.replace_limit: Callable[[int], None] = lambda _: None
-        # Those of served code in the last run.
-        self.errors: list[ServedError] = []
         # Saved now, because other plugins replace it with a wrapper for their event loop.
-        self._test = item.obj
-        self._function = _async_function(item.obj)
+        self._test = _as_written(item)
+        self._function = _async_function(self._test)
 
     @classmethod
     def of(cls, item: pytest.Item, settings: Settings) -> VirtualTest | None:
         """Return None for a test that needs no simulation; raise pytest.UsageError."""
         if not settings.is_virtual:
             return None
-        is_unittest = hasattr(getattr(item, "cls", None), "defaultTestResult")
-        if isinstance(item, pytest.Function) and not is_unittest and _async_function(item.obj):
+        if not isinstance(item, pytest.Function):
+            return None
+        if hasattr(item.cls, "defaultTestResult"):
+            raise not_async()
+        if _async_function(_as_written(item)):
             check_scopes(item)
             return cls(item, settings)
-        if any(each.name == "podwire" and "time" in each.kwargs for each in item.own_markers):
+        # The marker of a module or a class may also cover synchronous tests.
+        own = [each.kwargs for each in item.own_markers if each.name == "podwire"]
+        if any(name in each for each in own for name in NEED_SIMULATION):
             raise not_async()
         return None
+
+    def take_over_if_repeated(self) -> None:
+        """Replace the setup and the call of a search or a replay."""
+        item, is_repeated = self.item, self.settings.is_repeated
+        if item.config.getoption("--podwire-replay") is not None:
+            from podwire.testing.plugin.replay import replay_of
+
+            file = replay_of(item.config)
+            is_repeated = file is not None and file.replay.seed is not None
+        self.is_repeated = is_repeated and inspect.iscoroutinefunction(self._test)
+        if self.is_repeated:
+            if requests_fixture(item, "podwire_cluster"):
+                self.provide_cluster()
+            take_over(item, self._replay_or_search)
+
+    def _replay_or_search(self) -> None:
+        __tracebackhide__ = True
+        self._check_other_clusters()
+        fault_search.replay_or_search(self)
+
+    def _check_other_clusters(self) -> None:
+        watch = run_state(self.item.config).watch
+        if watch is not None and self.cluster is None:
+            watch.check_real_time(self.item)
+
+    def provide_cluster(self) -> Cluster:
+        """Return the value of ``podwire_cluster``, which step 1 starts."""
+        if self.cluster is None:
+            if self.simulation is not None or self.is_running:
+                raise requested_dynamically("podwire_cluster")
+            self.cluster = Cluster(**self.settings.cluster)
+        state_of(self.item).has_own_cluster = True
+        return self.cluster
+
+    def has_reported_failure(self) -> bool:
+        """Return whether pytest is going to fail the run, even if the test raises nothing."""
+        checks = sys.modules.get("pytest_check")
+        has_failed_check = checks is not None and checks.any_failures()
+        return self._is_failing or self.has_failed_subtest or has_failed_check
 
     def follow(self, plan: ChaosPlan) -> None:
         """Let ``plan`` decide the faults of the next run's ``chaos()`` blocks."""
@@ -98,13 +156,25 @@ class VirtualTest:
     def call(self) -> None:
         """Run the test once, or once for each example of Hypothesis."""
         __tracebackhide__ = True
+        try:
+            self._call()
+        except BaseException as error:
+            self.raised = error
+            raise
+
+    def _call(self) -> None:
+        __tracebackhide__ = True
         _check_backend(self.item)
+        self._check_other_clusters()
         if not hasattr(pytest, "version_tuple") and self.item.instance is not None:
             # pytest 6 creates the instance of a test's class only after ``__init__`` has run.
             self._test = getattr(self.item.instance, self.item.originalname)
         if inspect.iscoroutinefunction(self._test):
             self._function = self._test
-            run_or_search(self)
+            if self.simulation is None:
+                run_single(self)
+            else:
+                self.run(self.simulation)
             return
         for name in ("explore", "replay"):
             if name in self.settings.options:
@@ -128,6 +198,8 @@ class VirtualTest:
         watch_date_today()
         with Simulation(self.cluster_seed, self.start_date) as simulation:
             if self.cluster is None:
+                # The simulation closes only a loop that has run, and a fixture may fail earlier.
+                simulation.until_closed.callback(simulation.loop.close)
                 yield simulation
                 return
             try:
@@ -144,10 +216,10 @@ class VirtualTest:
             finally:
                 simulation.run(self.cluster.__aexit__(None, None, None))
 
-    def run(self, simulation: Simulation, *, describe: bool = True) -> None:
-        """Step 2: reseed, set up the fixtures, run the test and tear the fixtures down.
+    def run(self, simulation: Simulation) -> None:
+        """Step 2: reseed, set up the deferred fixtures, run the test and tear these down.
 
-        Raises what the test raises; with ``describe``, ``sections`` then describes the cluster.
+        Raises what the test raises; in the pytest process, ``sections`` then describes the cluster.
         """
         __tracebackhide__ = True
         plan = self.plan
@@ -164,7 +236,7 @@ class VirtualTest:
             simulation.reseed(plan.setup_seed)
             plan.before_first_block = begin_first_block
         self.before_test()
-        simulation.run(self._main((), self._arguments(), describe))
+        simulation.run(self._main((), self._arguments()))
 
     def run_once(self) -> None:
         """Execute both steps."""
@@ -172,18 +244,30 @@ class VirtualTest:
         with self.start() as simulation:
             self.run(simulation)
 
+    def run_with_fixtures(self, *, is_failing: bool = False) -> None:
+        """Execute a run in the order of a fork, and leave its teardown to pytest."""
+        __tracebackhide__ = True
+        if not self.is_repeated:  # the test has passed a replay file to ``schedule()``
+            tear_down_function_fixtures(self.item)
+            self.fixtures = DeferredFixtures()
+        self._is_failing = is_failing
+        stack = contextlib.ExitStack()
+        self.item.addfinalizer(stack.close)
+        self.simulation = stack.enter_context(self.start())
+        self.item.setup()
+        self.item.runtest()
+
     def _arguments(self) -> dict[str, Any]:
         # An argument with a default is not a fixture.
         return {name: self.item.funcargs[name] for name in self.item._fixtureinfo.argnames}
 
-    async def _main(
-        self, args: tuple[Any, ...], arguments: Mapping[str, Any], describe: bool = True
-    ) -> None:
+    async def _main(self, args: tuple[Any, ...], arguments: Mapping[str, Any]) -> None:
         __tracebackhide__ = True
-        self.sections, self.errors = {}, []
+        self.sections = {}
+        describe = state_of(self.item).forked_run is None
         reporter = Reporter(self.item, self.cluster, describe=describe)
         async with reporter.observing():
-            COLLECTORS.append(self.errors)
+            self.is_running = True
             try:
                 async with (
                     ending_within(self.limit_s) as self.replace_limit,
@@ -193,20 +277,19 @@ class VirtualTest:
                         await self.fixtures.set_up(stack)
                         test = self._function(*args, **self.fixtures.resolve(arguments))
                         # The forks of a search, which describe nothing, have no terminal.
-                        await (traced(self.item.config, test) if describe else test)
+                        with rejecting_unused():
+                            await (traced(self.item.config, test) if describe else test)
                     except (Exception, pytest.fail.Exception):
                         await reporter.describe()  # before the fixtures clean up
                         raise
+                    if self.has_reported_failure():
+                        self.sections = await reporter.describe()
                 self.plan.teardown.begin()
-                for each in self.errors if self.is_searched else ():
-                    if each.is_fatal:  # also in the replay of a search
-                        each.error.add_note("This error in served code fails the search.")
-                        raise each.error
             except (Exception, pytest.fail.Exception):
                 self.sections = await reporter.describe()
                 raise
             finally:
-                COLLECTORS.pop()
+                self.is_running = False
 
 
 def _check_backend(item: pytest.Function) -> None:
@@ -228,6 +311,11 @@ async def _until_dns(cluster: Cluster) -> None:
         async with asyncio.timeout(DNS_START_S):
             if cluster.has_dns:
                 await cluster._until_dns()
+
+
+def _as_written(item: pytest.Function) -> Any:
+    """Return a test's function without the wrapper that pytest-asyncio 0.23 leaves to a rerun."""
+    return getattr(item.obj, "_raw_test_func", item.obj)
 
 
 def _async_function(test: Any) -> Any:

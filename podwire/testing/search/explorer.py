@@ -147,13 +147,13 @@ class _Search:
             first = Result(FAILS_WITHOUT_FAULTS, calm_run, calm, suspects_leftovers=was_repeated)
             return first if calm.is_skipped else self._mode.conclude_first(first)
         self._workers.limit_s = real_limit_s(unfrozen_s() - began_at)
-        self._tally.add("Without faults", calm)
+        self._tally.add(calm)
 
         with contextlib.closing(Backlog[_Lesson]()) as lessons:
             found = self._first_failure(self._runs(calm_run, calm, lessons), lessons)
         if found is None:
             summary = "; ".join(filter(None, (self._tally.summary(), self._mode.remark())))
-            return Result(summary, served_errors=tuple(self._tally.errors.values()))
+            return Result(summary)
         assert found.outcome is not None
         assert found.run is not None
         if isinstance(found.outcome, Outcome):
@@ -187,7 +187,7 @@ class _Search:
                 if self._mode.is_guided:
                     choice = run.choice._replace(guidance=None)
                     lessons.append(_Lesson(choice, outcome.injected, outcome.reached))
-                self._tally.add(run_name, outcome)
+                self._tally.add(outcome)
         return None
 
     def _needs(self, number: int) -> int:

@@ -21,8 +21,6 @@ class Result(NamedTuple):
     outcome: Outcome | Died | None = None
     # False if the run did not fail in the same way when it was repeated.
     replays: bool = True
-    # The distinct errors of served code in runs that passed.
-    served_errors: tuple[str, ...] = ()
     # Whether what earlier runs have left behind may have caused the failure.
     suspects_leftovers: bool = False
 

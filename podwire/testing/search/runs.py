@@ -77,8 +77,8 @@ class Outcome(NamedTuple):
     virtual_s: float
     # Pairs of a target and the node that ran it.
     hosts: tuple[tuple[str, str], ...]
-    # The place and the description of each error in served code.
-    served_errors: tuple[tuple[str, str], ...]
+    # The messages of Podwire's warnings, which pytest cannot show from a fork.
+    warnings: tuple[str, ...]
     reached: Mapping[CodeLocation, Hits]
     # Whether each label of ``sometimes`` was ever true.
     labels: Mapping[str, bool]
@@ -100,6 +100,15 @@ class Outcome(NamedTuple):
     anchored: tuple[Step, ...] = ()
     # The path and the contents of each replay file that the test passed to ``schedule()``.
     scheduled: tuple[tuple[str, Replay], ...] = ()
+    # The reason of an ``xfail`` that applies to the run, and whether a pass fails the test.
+    xfail_reason: str | None = None
+    is_xfail_strict: bool = False
+    # A fixture of a wider scope that the run has requested dynamically; it has then ended.
+    missing_fixture: str = ""
+    # Only in virtual time: whether pytest has reported a failure that the test did not raise, such
+    # as that of a subtest or a teardown, and whether fixtures use something outside the process.
+    is_only_reported: bool = False
+    needs_turns: bool = False
     # Only in real time: pytest's serialized report of a failure, whether the run lacked CPU time,
     # and the highest number of runs that accompanied it.
     report: dict[str, Any] | None = None

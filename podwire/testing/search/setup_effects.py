@@ -2,7 +2,8 @@
 
 They cannot if that part draws random numbers, which each seed must vary, starts threads, which a
 fork loses, keeps descriptors open, which forks share, or changes something outside the process,
-which each run may need to change again.
+which each run may need to change again.  That part includes the setup of function-scoped fixtures,
+because each run tears them down.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import os
 import random
 import sys
 import tempfile
+import threading
 import traceback
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,6 +22,8 @@ from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.search.file_events import Use
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+
     from podwire.testing.search.file_events import FileEvents
     from podwire.testing.search.shared_files import RunFiles
     from podwire.testing.simulation.simulation import Simulation
@@ -47,11 +51,15 @@ class SetupEffects:
 
     def __init__(self, simulation: Simulation, events: FileEvents, files: RunFiles) -> None:
         self._simulation, self._events, self._files = simulation, events, files
-        self._states = self._random_states()
+        # None until the test begins, with its own seed.
+        self._states: object = None
+        self._threads = {*threading.enumerate()}
         self._descriptors = _descriptors()
         # Sockets and pipes that were opened earlier, for example by a fixture.
         self._channels = {n for n, path in open_paths().items() if not path.startswith("/")}
-        self._has_effects = False
+        self._has_effects = self._has_changed_files = False
+        # Whether synchronous fixtures use a server, a port or a process, for which runs compete.
+        self.of_fixtures = False
         self._is_observing = True
         events.listeners.append(self._on_file)
         sys.addaudithook(self._on_event)
@@ -63,6 +71,20 @@ class SetupEffects:
         )
         self._patches.enter_context(writes.installed())
 
+    @contextlib.contextmanager
+    def ignoring_descriptors(self) -> Generator[None]:
+        """Let runs share the descriptors that the block opens."""
+        earlier = _descriptors()
+        yield
+        self._descriptors |= _descriptors() - earlier
+
+    def begin_test(self) -> None:
+        """Note that the synchronous fixtures have been set up."""
+        opened = _descriptors() - self._descriptors
+        self.of_fixtures = self._has_effects or any(each.startswith("socket:") for each in opened)
+        self._has_effects |= not self._threads.issuperset(threading.enumerate())
+        self._states = self._random_states()
+
     def _random_states(self) -> object:
         return random.getstate(), self._simulation.entropy.getstate()
 
@@ -71,8 +93,10 @@ class SetupEffects:
             self._has_effects = True
 
     def _on_file(self, path: str, use: Use) -> None:
-        if Use.CHANGES in use and not (self._files.is_private(path) and _is_podwires_call()):
-            self._has_effects = True
+        if Use.CHANGES in use:
+            is_in_fixture = self._states is None
+            is_copied = self._files.is_private(path) and (is_in_fixture or _is_podwires_call())
+            self._has_changed_files |= not is_copied
 
     def _write(self, original: Hook, target: Any, /, *args: Any) -> Any:
         if self._is_observing:
@@ -86,8 +110,9 @@ class SetupEffects:
         self._events.listeners.remove(self._on_file)
         has_drawn = self._random_states() != self._states
         has_opened = not _descriptors() <= self._descriptors
-        has_written = self._has_effects or self._files.has_written_open_state()
-        return not (has_drawn or has_opened or has_written or self._simulation.threads.is_used)
+        has_written = self._has_changed_files or self._files.has_written_open_state()
+        has_effects = self._has_effects or self._simulation.threads.is_used
+        return not (has_drawn or has_opened or has_written or has_effects)
 
 
 def _is_podwires_call() -> bool:

@@ -92,12 +92,10 @@ def is_below(path: str, directories: Collection[str]) -> bool:
 class SharedFiles:
     """The side of the search's own process."""
 
-    def __init__(
-        self, folder: Path, roots: Sequence[Path] = (), open_files: Sequence[OpenFile] = ()
-    ) -> None:
-        """``folder`` belongs to the search; ``roots`` are restored by other means."""
+    def __init__(self, folder: Path, open_files: Sequence[OpenFile] = ()) -> None:
+        """``folder`` belongs to the search, and its files are restored by other means."""
         self.originals = Originals(folder)
-        self.private = [os.path.realpath(each) for each in (folder, *roots)]
+        self.private = [os.path.realpath(folder)]
         self.open_files = open_files
         self._output: set[str] = set()
         self._is_output_state = False

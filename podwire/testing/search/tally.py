@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
-from podwire.testing.instances.errors import MAX_ERRORS
 from podwire.testing.search.core import coverage, traffic
 from podwire.testing.search.core.label_calls import labels_in
 from podwire.testing.search.workers import Died
@@ -24,6 +23,8 @@ if TYPE_CHECKING:
 
 # Of all runs together; further labels are not counted.
 MAX_LABELS: Final = 10_000
+# Of all runs together; further warnings are not shown.
+MAX_WARNINGS: Final = 20
 
 
 class Tally:
@@ -56,13 +57,13 @@ class Tally:
         self._lines: set[CodeLocation] = set()
         # In how many runs each label of ``sometimes`` was true.
         self._labels: Counter[str] = Counter()
-        # The first description of each distinct error in served code, by its place.
-        self.errors: dict[str, str] = {}
+        # The distinct warnings, in order.
+        self.warnings: list[str] = []
         # The replay files that the test has passed to ``schedule()``, by their paths.
         self.scheduled: dict[str, Replay] = {}
 
-    def add(self, where: str, outcome: Outcome) -> None:
-        """Count a run that did not fail; ``where`` names it in the descriptions of errors."""
+    def add(self, outcome: Outcome) -> None:
+        """Count a run that did not fail."""
         if outcome.is_skipped:
             self._skipped += 1
         elif self._calm is not None:
@@ -74,9 +75,7 @@ class Tally:
             self._calm = outcome
         self.scheduled.update(outcome.scheduled)
         self._count_reached(outcome)
-        if len(self.errors) < MAX_ERRORS:
-            for place, description in outcome.served_errors:
-                self.errors.setdefault(place, f"{where}: {description}")
+        self.warnings = [*dict.fromkeys((*self.warnings, *outcome.warnings))][:MAX_WARNINGS]
         self.on_change()
 
     def add_failure(self, sentence: str, outcome: Outcome | Died) -> None:
@@ -117,9 +116,6 @@ class Tally:
             text += "; the test has no chaos() block, so only the seed varied"
         elif not faults:
             text += "; the chaos() block ended before any fault began"
-        if self.errors:
-            errors = counted(len(self.errors), "distinct error")
-            text += f"; served code had {errors} (see the warnings)"
         if new_lines := self._lines - calm.reached.keys():
             lines = counted(len(new_lines), "line")
             text += f"; they reached {lines} that the run without faults did not"

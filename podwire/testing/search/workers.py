@@ -100,11 +100,17 @@ class Workers(Generic[J, R]):
         self.limit_s = 600.0
         # Called with the paths of the files in which jobs keep state, when there first are any.
         self.on_state: Callable[[list[str]], None] = lambda _: None
+        # Called with each result as soon as it arrives.
+        self.on_result: Callable[[R], None] = lambda _: None
 
     def prepare(self, count: int) -> None:
         """Start up to so many workers now, so that they prepare concurrently."""
         while len(self._pids) < min(count, self._count):
             self._start()
+
+    def take_turns(self) -> None:
+        """From now on, run one job at a time."""
+        self._count = 1
 
     def results(
         self,
@@ -157,6 +163,8 @@ class Workers(Generic[J, R]):
                 self._kill()  # a worker that shares its setup may have read those files too
                 continue
             for number, result in received:
+                if not isinstance(result, Died):
+                    self.on_result(result)
                 job = replacement(begun[number], result)
                 if job is None:
                     finished[number] = result
@@ -293,12 +301,14 @@ def _fork() -> int:
 def _silence() -> None:
     """Discard the output of runs; pytest shows that of the one that it reports."""
     null = os.open(os.devnull, os.O_RDWR)
-    numbers = {0, 1, 2}
+    for number in (0, 1, 2):
+        os.dup2(null, number)
+    # pytest reads and empties the files in which it captures output, so workers cannot share them.
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError, AttributeError):
-            numbers.add(stream.fileno())
-    for number in numbers:
-        os.dup2(null, number)
+            if stream.fileno() > 2:
+                with tempfile.TemporaryFile() as file:
+                    os.dup2(file.fileno(), stream.fileno())
 
 
 class _Worker(Generic[J, R]):

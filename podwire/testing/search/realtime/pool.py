@@ -91,6 +91,8 @@ class RealPool:
         # when all such failures have been discarded.
         self.on_waiting_failure: Callable[[tuple[Run, Outcome] | None], None] | None = None
         self._waiting_failure: _Job | None = None
+        # Called with each outcome before it is yielded.
+        self.on_result: Callable[[Outcome], None] = lambda _: None
 
     def results(
         self,
@@ -143,6 +145,8 @@ class RealPool:
                 waiting = [job for job in pending if job.outcome is None and not job.is_running]
                 may_take = has_more and len(pending) < LOOKAHEAD * self._limit()
                 if pending and (outcome := pending[0].outcome) is not None:
+                    if isinstance(outcome, Outcome):
+                        self.on_result(outcome)
                     yield pending.pop(0).run, outcome
                     yielded += 1
                     continue
