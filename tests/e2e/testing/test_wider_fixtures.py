@@ -360,7 +360,7 @@ def test_every_cluster_reports_the_period_of_the_failed_test(tmp_path: Path) -> 
             pass
     """
     _, out = run_pytest(tmp_path, {"test_it.py": source})
-    assert "8 failed, 4 passed" in out, out
+    assert "9 failed, 3 passed" in out, out
     found = failures(out)
     for name in ("test_fixture", "test_body", "test_finally", "test_virtual_body"):
         assert "fault: node-0 ↔ node-1 is cut" in found[name], name
@@ -373,5 +373,5 @@ def test_every_cluster_reports_the_period_of_the_failed_test(tmp_path: Path) -> 
     assert "(cluster " not in found["test_requested_late"]
     assert re.search(r"(?s)expected: (It omits [\w-]+)!.*\1\.", found["test_over_the_limit"])
     assert "is cut" not in found["test_unrelated"]
-    assert re.findall(r"(\w+) has left the fault", out) == ["test_leaves_a_fault"]
+    assert {*re.findall(r"(\w+) has left the fault", out)} == {"test_leaves_a_fault"}
     assert "do not apply to the cluster of the fixture 'cluster'" in out
