@@ -86,7 +86,7 @@ def current_date() -> date:
 
 
 @pytest.mark.parametrize("read", [current_date, lambda: Invoice().issued])
-def test_date_today_is_virtual_or_warns(
+def test_date_today_is_virtual_or_raises(
     read: Callable[[], date], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def call_a_substitute() -> None:

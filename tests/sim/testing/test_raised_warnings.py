@@ -1,0 +1,42 @@
+"""Under ``-W error``, a warning reaches the test, and leaves no work half done."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire import Cluster, PodwireWarning
+from tests.support.builders import pod
+
+pytestmark = [
+    pytest.mark.podwire(time="virtual", nodes=1, dns=False),
+    pytest.mark.filterwarnings("error"),
+]
+
+
+async def test_the_whole_manifest_is_applied(podwire_cluster: Cluster) -> None:
+    policy = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": "deny"},
+        "spec": {"podSelector": {}},
+    }
+    with pytest.raises(PodwireWarning, match="networkpolicies/deny: "):
+        await podwire_cluster.apply([policy, pod("web")])
+    assert await podwire_cluster.get("pod/web")
+
+
+async def test_a_node_is_added(podwire_cluster: Cluster) -> None:
+    with pytest.raises(PodwireWarning, match="is also the address of controlplane"):
+        await podwire_cluster.add_node(ip="172.17.4.101")
+    assert podwire_cluster.nodes == ("node-0", "node-1")
+
+
+async def test_a_rule_that_misses_control_traffic(podwire_cluster: Cluster) -> None:
+    with pytest.raises(PodwireWarning, match="control traffic bypasses"):
+        await podwire_cluster.exec("node-0", "iptables", "-I", "OUTPUT", "-j", "DROP")
+
+
+async def test_a_capture_that_misses_control_traffic(podwire_cluster: Cluster) -> None:
+    with pytest.raises(PodwireWarning, match="lacks its etcd packets"):
+        async with podwire_cluster.capture("node-0"):
+            await podwire_cluster.add_node()
