@@ -136,10 +136,6 @@ class Journal:
         finally:
             self._is_in_chaos = False
 
-    def count_faults_since(self, start: float) -> int:
-        """Return how many faults have been active at ``start`` or later."""
-        return sum(end > start or begin >= start for begin, end in self.spans)
-
     def timescale(self, start: float) -> Timescale:
         """Return the notation of times for a test that began at ``start``."""
         return Timescale(start, tuple(self._blocks))

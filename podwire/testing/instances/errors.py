@@ -20,10 +20,11 @@ MAX_ERRORS: Final = 20
 MAX_FAILED_TASKS: Final = 1000
 # The innermost frames that are shown of a rejected call, and in a report.
 MAX_FRAMES: Final = 12
+_PODWIRE: Final = f"{Path(IMPORT_ROOT) / 'podwire'}/"
 LIBRARIES: Final = (
     *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
     *(f"{EMULATOR.parent / name}/" for name in ("emulator", "agents", "etcd")),
-    f"{Path(IMPORT_ROOT) / 'podwire'}/",
+    _PODWIRE,
     "podwire/emulator/",  # in tracebacks, the compiled modules have relative paths
 )
 _LOOP_FILE: Final = "/asyncio/events.py"
@@ -70,7 +71,8 @@ class ErrorLog:
         own = [*itertools.takewhile(lambda each: not each.filename.endswith(_LOOP_FILE), frames)]
         # Libraries probe the host while they are imported, as urllib3 does for IPv6.
         if not any(each.filename.startswith("<frozen importlib") for each in own):
-            stack = "".join(traceback.format_list(own[:MAX_FRAMES][::-1])).rstrip()
+            callers = [each for each in own if not each.filename.startswith(_PODWIRE)]
+            stack = "".join(traceback.format_list(callers[:MAX_FRAMES][::-1])).rstrip()
             self._add_failure(str(error), error, f"Rejected call in pod {self._pod}:\n{stack}")
 
     def add_warning(self, text: str) -> None:

@@ -10,6 +10,7 @@ import asyncio
 import contextvars
 import enum
 import re
+import sys
 import threading
 import traceback
 import weakref
@@ -19,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.warning_filters import IN_CLUSTER
 from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.testing.instances import freezer
-from podwire.testing.instances.errors import ErrorLog
+from podwire.testing.instances.errors import ErrorLog, has_users_assertion
 from podwire.testing.instances.remains import Remains
 from podwire.testing.instances.retry_loops import RetryLimit
 
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 
 # What a StatefulSet or a ReplicaSet appends to the names of its pods.
 _REPLICA_SUFFIX: Final = re.compile(r"-(\d+|[bcdfghjklmnpqrstvwxz2456789]{5})$")
+# These close a connection while they handle the exception of its handler.
+SERVERS: Final = ("aiohttp", "uvicorn")
 
 
 class State(enum.Enum):
@@ -179,6 +182,16 @@ class Instance:
         """Report an exception to the test, unless it is a cancellation or the program is dead."""
         if not (self.is_unwinding or isinstance(error, asyncio.CancelledError | SystemExit)):
             self.errors.add_exception(error)
+
+    def record_handled_assertion(self) -> None:
+        """Report the assertion because of which a server closes a connection; it may not log it."""
+        error = sys.exception()
+        if error is None or error.__traceback__ is None or CURRENT.get() is not self:
+            return
+        handler = error.__traceback__.tb_frame
+        package = str(handler.f_globals.get("__name__")).partition(".")[0]
+        if package in SERVERS and has_users_assertion(error):
+            self.record(error)
 
     def fail(self, error: BaseException) -> None:
         """Report an exception that ends the program to the test, and to the container's log."""

@@ -89,6 +89,7 @@ class Watch:
     def __init__(self, supervision: Supervision, method: str, expected: Expected) -> None:
         self._supervision, self._method, self._expected = supervision, method, expected
         self.loop = asyncio.get_running_loop()
+        self._began_at = self.loop.time()
         self.records: list[ProgramRecord] = []
         # Later exits are effects of the teardown.
         self.ended_at = math.inf
@@ -113,7 +114,7 @@ class Watch:
         exits = judge_exits(
             [*record.runs],
             min(self.ended_at, self.loop.time()),
-            faults=[*self._supervision.faults],
+            faults=[each for each in [*self._supervision.faults] if each.ended_at > self._began_at],
             expected=self._expected,
             awaited_at=self._supervision.known_exits.awaited_at(record.uid),
         )
@@ -314,6 +315,13 @@ class Supervision:
         """Ignore the exits that the cluster's end is about to cause."""
         for watch in [*self._watches]:
             watch.end(self._start_of_teardown(watch))
+
+    def raise_cancelled(self) -> None:
+        """Raise the failures of the blocks that were cancelled."""
+        __tracebackhide__ = True
+        failures, self._unraised = self._unraised, []
+        if failures:
+            raise _combined(failures, ())
 
     def raise_remaining(self, error: BaseException | None) -> None:
         """At the cluster's end, raise the failures that no block has, or add them to ``error``."""

@@ -365,7 +365,7 @@ def test_a_restart_excuses_only_the_exits_of_a_start(running: Cluster, tmp_path:
     with SyncCluster(cluster=running) as cluster:
         block = cluster.run(argv, name="flaky", ready=is_ready, restart=True, stdin=PIPE)
         with pytest.raises(AssertionError, match=r"flaky exited with code 3\n"), block as process:  # noqa: PT012
-            time.sleep(STABLE_S)
+            time.sleep(STABLE_S)  # it has now recovered from its first exit
             (tmp_path / "ready").unlink()
             process.stdin.write(b"\n")
             cluster.until((tmp_path / "ready").exists)

@@ -70,7 +70,9 @@ def whoami() -> web.Application:
 
 
 @contextlib.asynccontextmanager
-async def pod(cluster: Cluster, name: str) -> AsyncGenerator[tuple[Inside, str]]:
+async def pod(
+    cluster: Cluster, name: str, may_fail: Any = ()
+) -> AsyncGenerator[tuple[Inside, str]]:
     """Yield a function that runs code as the served code of a pod, and the pod's address."""
     jobs: asyncio.Queue[Any] = asyncio.Queue()
 
@@ -94,7 +96,7 @@ async def pod(cluster: Cluster, name: str) -> AsyncGenerator[tuple[Inside, str]]
 
     app = whoami()
     app.cleanup_ctx.append(lifespan)
-    async with cluster.serve(app, name=name, port=80):
+    async with cluster.serve(app, name=name, port=80, may_fail=may_fail):
         yield inside, (await cluster.get(f"pod/{name}"))["status"]["podIP"]
 
 
@@ -173,8 +175,8 @@ def test_a_shared_client_never_crosses_pods(run: Callable[[Check], None]) -> Non
         async with (
             aiohttp.ClientSession() as session,
             httpx.AsyncClient() as client,
-            pod(cluster, "a") as (in_a, a),
-            pod(cluster, "b") as (in_b, b),
+            pod(cluster, "a", UsageError) as (in_a, a),
+            pod(cluster, "b", UsageError) as (in_b, b),
         ):
             for inside, address in [(in_a, a), (in_b, b), (in_a, a)]:
                 assert await inside(lambda: fetch(session, f"http://{b}/")) == address
@@ -212,7 +214,7 @@ def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> 
                     call()
 
     async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (inside, _):
+        async with pod(cluster, "a", UsageError) as (inside, _):
             with (
                 socket.create_server(("127.0.0.1", 0)) as listener,
                 socket.create_connection(listener.getsockname()) as pooled,
@@ -429,7 +431,7 @@ def test_a_native_client_is_rejected_if_imported_late(
 
     async def check(cluster: Cluster) -> None:
         finders = [*sys.meta_path]
-        async with pod(cluster, "a") as (inside, _):
+        async with pod(cluster, "a", UsageError) as (inside, _):
             with pytest.raises(UsageError, match="psycopg2, whose C code"):
                 await inside(connect)
             assert await connect() == "host"
@@ -444,7 +446,7 @@ def test_a_reverse_lookup_with_aiodns_is_rejected(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setitem(sys.modules, "aiodns", types.SimpleNamespace(DNSResolver=resolver))
 
     async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (inside, address):
+        async with pod(cluster, "a", UsageError) as (inside, address):
             with pytest.raises(UsageError, match="aiodns, whose C code"):
                 await inside(lambda: resolver().getnameinfo((address, 80)))
 

@@ -28,7 +28,6 @@ import podwire
 from podwire import ApiError, Cluster, PodwireError, UsageError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
-from podwire.testing.instances.errors import ServedCodeWarning
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -99,8 +98,7 @@ def test_a_worker_restarts_when_it_returns_or_raises(is_blocking: bool) -> None:
             assert "RuntimeError: no queue" in await cluster.logs("worker", previous=True)
         assert runs == ["worker"] * 2
 
-    with pytest.warns(ServedCodeWarning, match="no queue"):
-        simulate(check)
+    simulate(check)
 
 
 def test_mistakes_in_a_main_function_are_reported() -> None:
@@ -144,8 +142,7 @@ def test_mistakes_in_a_main_function_are_reported() -> None:
                     pass
         waiting.close()
 
-    with pytest.warns(ServedCodeWarning):
-        simulate(check)
+    simulate(check)
 
 
 def test_a_factory_may_wait_for_longer_than_an_eviction(caplog: pytest.LogCaptureFixture) -> None:
@@ -521,7 +518,7 @@ def test_a_blocking_server_on_the_event_loop_and_a_missing_account_are_rejected(
             server.serve_forever()
 
     async def check(cluster: Cluster) -> None:
-        with pytest.warns(ServedCodeWarning), pytest.raises(UsageError, match="to_thread"):
+        with pytest.raises(UsageError, match="to_thread"):
             async with cluster.serve(main, name="app", port=80):
                 pass
         with pytest.raises(ApiError, match="nobody"):

@@ -78,9 +78,9 @@ async def test_a_call_dies_with_its_pod_and_is_not_repeated(podwire_cluster: Clu
         assert starts.empty()
 
 
-async def test_a_node_in_place_of_a_pod_draws_a_warning(podwire_cluster: Cluster) -> None:
-    with pytest.warns(RuntimeWarning, match="pass node='node-0' instead"):
-        assert await podwire_cluster.call(asyncio.sleep, 0, "done", pod="node-0") == "done"
+async def test_a_node_in_place_of_a_pod_is_rejected(podwire_cluster: Cluster) -> None:
+    with pytest.raises(UsageError, match="pass node='node-0' instead"):
+        await podwire_cluster.call(asyncio.sleep, 0, pod="node-0")
 
 
 async def test_exec_checks_the_exit_code_on_request(podwire_cluster: Cluster) -> None:

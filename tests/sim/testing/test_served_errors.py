@@ -18,6 +18,7 @@ from wsgiref.simple_server import make_server
 
 import aiohttp
 import pytest
+import uvicorn
 from aiohttp import web
 
 import podwire
@@ -168,13 +169,19 @@ def test_an_ordinary_exception_is_only_reported() -> None:
 
 
 def test_an_assertion_does_not_depend_on_logging() -> None:
-    served = programs(fail_assertion)
+    every = programs(fail_assertion)
+    served = {name: every[name] for name in ("aiohttp", "asgi", "wsgi", "stream")}
+
+    async def with_uvicorn() -> None:
+        config = uvicorn.Config(every["asgi"], "0.0.0.0", 80, lifespan="off", log_config=None)
+        await uvicorn.Server(config).serve()
+
     logging.disable()
     try:
-        found = outcomes({name: served[name] for name in ("aiohttp", "asgi", "wsgi", "stream")})
+        found = outcomes(served | {"uvicorn": with_uvicorn})
     finally:
         logging.disable(logging.NOTSET)
-    assert all(text.startswith("raises") for text in found.values())
+    assert [name for name, text in found.items() if not text.startswith("raises")] == []
 
 
 def test_an_assertion_in_a_lifespan_fails_the_block() -> None:

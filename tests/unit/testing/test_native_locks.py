@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import _thread
+import re
 import sys
 import threading
 import time
@@ -13,7 +14,6 @@ from typing import Any
 import pytest
 
 from podwire.testing.instances import native_locks
-from podwire.testing.instances.errors import ServedCodeWarning
 from tests.unit.testing.test_crash import FOREVER_S, Pod, in_real_time, in_virtual_time, until
 
 _RLock: Any = _thread.RLock
@@ -78,7 +78,7 @@ def test_only_the_reentrant_locks_of_the_dead_thread_are_released(run: Any, exte
             assert extension.of_the_test._is_owned()
         assert extension.lock.acquire(blocking=False)
         assert store.lock.acquire(blocking=False)
-        assert pod.instance.errors._entries == []
+        assert pod.instance.errors.warnings == []
 
     run(check)
 
@@ -95,8 +95,8 @@ def test_a_held_lock_without_an_owner_draws_a_warning(caplog: pytest.LogCaptureF
         await pod.start_thread(work)
         await crash_and_unwind(pod)
         assert "may still hold" in caplog.text
-        with pytest.warns(ServedCodeWarning, match=r"pod default/app .*AnonymousLock.* run\(\)"):
-            pod.instance.errors.report()
+        (text,) = pod.instance.errors.warnings
+        assert re.search(r"pod default/app .*AnonymousLock.* run\(\)", text)
 
     in_virtual_time(check)
     assert lock.locked()
