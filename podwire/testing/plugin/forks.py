@@ -8,6 +8,8 @@ import os
 import shutil
 from typing import TYPE_CHECKING, Final
 
+import pytest
+
 from podwire import features
 from podwire.testing.backends.leftovers import create_directory
 from podwire.testing.plugin.attempt import Attempt
@@ -20,8 +22,6 @@ from podwire.testing.search.workers import Died, Workers, worker_count
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
-
-    import pytest
 
     from podwire.testing.plugin.virtual import VirtualTest
 
@@ -88,7 +88,8 @@ def repeat_here(test: VirtualTest, run: Run, outcome: Outcome | Died) -> None:
         return
     # pytest reports this failure again, but possibly only after the teardown.
     test.failure = outcome.error
-    test.run_with_fixtures(is_failing=True)
+    with contextlib.suppress(pytest.skip.Exception, pytest.xfail.Exception):
+        test.run_with_fixtures(is_failing=True)
     end_like(outcome)
 
 

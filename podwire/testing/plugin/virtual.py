@@ -214,7 +214,7 @@ class VirtualTest:
                     bound_methods.scan()
                 yield simulation
             finally:
-                simulation.run(self.cluster.__aexit__(None, None, None))
+                simulation.run(self.cluster.__aexit__(*sys.exc_info()))
 
     def run(self, simulation: Simulation) -> None:
         """Step 2: reseed, set up the deferred fixtures, run the test and tear these down.
@@ -285,6 +285,8 @@ class VirtualTest:
                     if self.has_reported_failure():
                         self.sections = await reporter.describe()
                 self.plan.teardown.begin()
+                if self.cluster is not None:  # a fork never stops its cluster, which does this too
+                    self.cluster._supervision.raise_remaining(None)
             except (Exception, pytest.fail.Exception):
                 self.sections = await reporter.describe()
                 raise

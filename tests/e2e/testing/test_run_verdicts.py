@@ -435,8 +435,11 @@ MARKERS = """
         pass
 
     def test_own_cluster():
-        with podwire.SyncCluster(time="virtual", nodes=1, dns=False):
-            pass
+        async def main():
+            async with podwire.Cluster(time="virtual", nodes=1, dns=False):
+                pass
+
+        podwire.run(main, time="virtual")
 
     def test_unrelated():
         pass
