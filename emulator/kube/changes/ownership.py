@@ -30,7 +30,7 @@ _WORKLOADS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet", "Daem
 # So many characters of a workload's name are also in the longest names of its pods.
 _UNABRIDGED: Final = 40
 # Controllers create these in each namespace, by kind and name.
-IN_EVERY_NAMESPACE: Final = (("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt"))
+_IN_EVERY_NAMESPACE: Final = (("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt"))
 
 
 def owners_of(obj: Object) -> set[str]:
@@ -101,7 +101,7 @@ def foreign_content(
     for obj in objects:
         if uid_of(obj) in own or is_deleting(obj) or not _contains(container, obj):
             continue
-        is_automatic = (obj["kind"], name_of(obj)) in IN_EVERY_NAMESPACE or obj["kind"] == "Lease"
+        is_automatic = (obj["kind"], name_of(obj)) in _IN_EVERY_NAMESPACE or obj["kind"] == "Lease"
         if obj["kind"] == "Endpoints":
             is_automatic = (namespace_of(obj), name_of(obj)) in services or (
                 "endpoints.kubernetes.io/managed-by" in labels_of(obj)

@@ -86,9 +86,9 @@ async def attachable_status(name: str) -> ClusterStatus:
 class _RunClient(ClusterClient):
     """Applies nothing during another run's cleanup, which may be about to delete that object."""
 
-    def __init__(self, config: KubeConfig, ledgers: Path) -> None:
+    def __init__(self, config: KubeConfig, ledger: Ledger) -> None:
         super().__init__(config, user_agent="podwire-test")
-        self._ledgers = ledgers
+        self._ledger = ledger
 
     async def _once(
         self,
@@ -98,8 +98,10 @@ class _RunClient(ClusterClient):
         data: bytes | None,
         headers: Mapping[str, str] | None,
     ) -> RawResponse:
+        self._ledger.may_have_written |= method != "GET"
         applies = PATCH_TYPES["apply"] in (headers or {}).values()
-        async with exclusive_turn(self._ledgers, LOCK_SH) if applies else contextlib.nullcontext():
+        turn = exclusive_turn(self._ledger.path.parent, LOCK_SH)
+        async with turn if applies else contextlib.nullcontext():
             return await super()._once(method, path, params, data, headers)
 
 
@@ -185,6 +187,9 @@ class Attached(RealTime):
             if not self._ledgers.exists():  # the user has removed the cluster
                 return Outcome()
             async with exclusive_turn(self._ledgers):
+                if ledger.is_untouched:  # it can detach while the control plane is down
+                    ledger.remove(with_clients=False)
+                    return Outcome()
                 outcome = await EndedRuns(self._ledgers, ledger).clean_up(self._name, self._config)
                 ledger.end()  # before the turn of a run that shares an entry
                 return outcome
@@ -252,6 +257,7 @@ class Attached(RealTime):
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:
         """See ``Machines``."""
         if any("kubectl" in word for word in argv):
+            self._ledger.may_have_written = True
             argv = ("sh", "-c", f"{RUN_VARIABLE}={self._ledger.run} {shlex.join(argv)}")
         return await super().run_on_node(node, argv, stdin)
 
@@ -279,7 +285,7 @@ class Attached(RealTime):
     def client(self) -> RestClient:
         """See ``Machines``."""
         config = replace(self._config, token=self._token, client_cert_pem="", client_key_pem="")
-        return _RunClient(config, self._ledgers)
+        return _RunClient(config, self._ledger)
 
     async def injector(self, api: RestClient) -> RecordingInjector:
         """See ``Machines``."""

@@ -45,6 +45,8 @@ class Ledger:
         self.path = path
         self.run = path.name.removeprefix(ATTACHED_RUN)
         self.entries: dict[str, Entry] = {}
+        # Only the live run knows whether it has sent a write to the API server.
+        self.may_have_written = False
         self._lock: int | None = None
 
     @classmethod
@@ -99,6 +101,16 @@ class Ledger:
         if self.entries.pop(key, None) is not None:
             outside_pods().run((self.path / f"{key}.json").unlink, missing_ok=True)
 
+    @property
+    def is_untouched(self) -> bool:
+        """Whether a live run has nothing to undo, and does not keep an ended one waiting."""
+        others = Ledger.read_all(self.path.parent)[1]
+        return not (self.entries or self.may_have_written or self._clients() or others)
+
+    def _clients(self) -> list[Path]:
+        """Return the kubeconfigs of all runs of this run's process."""
+        return [*self.path.parent.glob(f"{ATTACHED_CLIENT}{process_of(self.run)}-*")]
+
     def note_detached(self) -> None:
         """Record that the run was not killed, and that the rest only waits for other runs."""
         with contextlib.suppress(OSError):  # without the note, a cleanup only keeps more
@@ -119,7 +131,7 @@ class Ledger:
         """Delete the directory; ``with_clients``, also another process's kubeconfigs."""
         shutil.rmtree(self.path, ignore_errors=True)
         if with_clients and process_of(self.run) != _process_id(os.getpid()):
-            for file in self.path.parent.glob(f"{ATTACHED_CLIENT}{process_of(self.run)}-*"):
+            for file in self._clients():
                 file.unlink(missing_ok=True)
             # Release 0.7.0 kept the credentials of its proxies in these.
             for directory in self.path.parent.glob("children-*"):

@@ -502,6 +502,21 @@ def test_a_late_cleanup_keeps_the_users_work(
     user.kubectl("delete", "configmap/same", "pvc/written")
 
 
+async def test_only_a_run_that_has_written_needs_the_control_plane_to_detach(user: User) -> None:
+    script = "import sys, podwire; podwire.Cluster.attach(sys.argv[1]).start().stop()"
+    cluster = Cluster.attach(user.name).start()
+    await cluster.apply(config_map("left"))
+    user.podwire("hang", "etcd")
+    try:
+        user.run([sys.executable, "-c", script, user.name])
+        with pytest.raises(podwire.PodwireError, match=r"could not remove the objects .* etcd"):
+            await cluster.__aexit__()
+    finally:
+        user.podwire("heal")
+    async with Cluster.attach(user.name):
+        assert "configmaps/left" not in user.objects()
+
+
 async def test_a_node_setting_that_has_changed_again_stays(user: User) -> None:
     name = "net.netfilter.nf_conntrack_max"
     async with Cluster.attach(user.name) as cluster:
