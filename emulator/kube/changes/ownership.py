@@ -31,6 +31,8 @@ _WORKLOADS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet", "Daem
 _UNABRIDGED: Final = 40
 # Controllers create these in each namespace, by kind and name.
 _IN_EVERY_NAMESPACE: Final = (("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt"))
+# What programs and the pod network keep about running pods.
+_OF_PODS: Final = ("Lease", "WorkloadEndpoint")
 
 
 def owners_of(obj: Object) -> set[str]:
@@ -101,7 +103,7 @@ def foreign_content(
     for obj in objects:
         if uid_of(obj) in own or is_deleting(obj) or not _contains(container, obj):
             continue
-        is_automatic = (obj["kind"], name_of(obj)) in _IN_EVERY_NAMESPACE or obj["kind"] == "Lease"
+        is_automatic = (obj["kind"], name_of(obj)) in _IN_EVERY_NAMESPACE or obj["kind"] in _OF_PODS
         if obj["kind"] == "Endpoints":
             is_automatic = (namespace_of(obj), name_of(obj)) in services or (
                 "endpoints.kubernetes.io/managed-by" in labels_of(obj)

@@ -339,7 +339,9 @@ async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: Use
     user.kubectl("create", "configmap", "notes", "-n", "lab", "--from-literal=a=1")
     with pytest.raises(ApiError, match="configmap/notes was not created by this attached run"):
         await cluster.delete("namespace/lab")
-    with pytest.warns(RuntimeWarning, match="namespaces/lab: that would delete configmap/notes"):
+    with pytest.warns(
+        podwire.PodwireWarning, match="namespaces/lab: that would delete configmap/notes"
+    ):
         await cluster.__aexit__()
     user.kubectl("get", "configmap", "notes", "-n", "lab")
     user.kubectl("delete", "namespace", "lab")
@@ -358,7 +360,9 @@ async def test_detaching_keeps_what_the_user_has_applied_or_made_a_dependent(
         user.kubectl("apply", "-f", str(manifest))
     with pytest.raises(ApiError, match="configmap/dependent was not created by this attached run"):
         await cluster.delete("configmap/owner")
-    with pytest.warns(RuntimeWarning, match="did not remove configmaps/default/applied") as caught:
+    with pytest.warns(
+        podwire.PodwireWarning, match="did not remove configmaps/default/applied"
+    ) as caught:
         await cluster.__aexit__()
     assert not linecache.getline(caught[0].filename, caught[0].lineno)
     assert not user.get("configmap", "dependent")["metadata"].get("ownerReferences")
@@ -434,7 +438,7 @@ async def test_the_users_faults_stay_although_the_test_had_the_same(user: User) 
     user.podwire("heal")
 
 
-async def test_a_runs_faults_count_packets_and_warn_of_a_miss(user: User) -> None:
+async def test_a_runs_faults_count_packets_and_fail_after_a_miss(user: User) -> None:
     async with Cluster.attach(user.name) as cluster:
         ping = ("node-0", "ping", "-c", "3", "-i", "0.2", "-W", "1", "node-1")
         async with cluster.impair("node-0", "node-1", loss=100, one_way=True) as fault:
@@ -444,14 +448,14 @@ async def test_a_runs_faults_count_packets_and_warn_of_a_miss(user: User) -> Non
             assert shown["packets"] >= 3
             assert re.search(r"it matched \d+ of your packets", user.podwire("heal").out)
         assert fault.packets >= 3
-        with pytest.warns(RuntimeWarning, match="matched none of the test's packets"):
+        with pytest.raises(AssertionError, match="had no effect"):
             async with cluster.impair("client", "web", port=81, loss=100) as missing:
                 await cluster.exec(*ping)
         assert missing.packets == 0
-        with pytest.warns(RuntimeWarning, match="never began"):
+        with pytest.raises(AssertionError, match="never began"):
             async with cluster.schedule([{"at": "1h", "cut": ["client", "web"]}]):
                 await cluster.exec("client", "curl", "-m", "5", "http://web")
-        async with cluster.impair("client", "web", delay="1ms") as probed:
+        async with cluster.impair("client", "web", delay="1ms", may_miss=True) as probed:
             wait_for("the client's probe", lambda: probed.cluster_packets > 5)
         assert probed.packets == 0
 
@@ -495,7 +499,10 @@ def test_a_late_cleanup_keeps_the_users_work(
     manifest.write_text(json.dumps(same))
     user.kubectl("apply", "-f", str(manifest))
     user.kubectl("exec", "writer", "--", "touch", "/written/.notes")
-    with pytest.warns(RuntimeWarning, match="did not remove"), SyncCluster.attach(user.name):
+    with (
+        pytest.warns(podwire.PodwireWarning, match="did not remove"),
+        SyncCluster.attach(user.name),
+    ):
         printed = capsys.readouterr().err
     for name in ("configmaps/unused", "pods/writer", "persistentvolumeclaims/empty"):
         assert f"removed {name} in namespace default" in printed
@@ -625,7 +632,7 @@ async def test_the_pod_of_the_users_finished_job_cannot_be_deleted(user: User) -
     async with Cluster.attach(user.name) as cluster:
         done = await cluster.exec("node-0", "kubectl", "delete", "pod", "-l", "job-name=report")
         (pod,) = user.get("pods", "-l", "job-name=report")["items"]
-        async with cluster.drain(pod["spec"]["nodeName"]):
+        async with cluster.drain(pod["spec"]["nodeName"], may_miss=True):
             assert await cluster.get(f"pod/{pod['metadata']['name']}")
     user.kubectl("delete", "job/report", "--cascade=foreground")
     assert "was not created by this attached run" in done.stderr
