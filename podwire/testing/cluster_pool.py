@@ -83,6 +83,8 @@ class ClusterPool:
         """End a cluster; it may take a moment after this has returned."""
         cluster.begin_to_stop()
         self._ending.append(cluster)
+        # The pool stops it during a later test, which is not to blame.
+        cluster._supervision.raise_remaining(None)
 
     @staticmethod
     def _end_unused(cluster: Cluster) -> None:

@@ -342,7 +342,7 @@ async def test_a_namespace_stays_if_the_user_has_put_an_object_into_it(user: Use
     with pytest.warns(
         podwire.PodwireWarning, match="namespaces/lab: that would delete configmap/notes"
     ):
-        await cluster.__aexit__()
+        await cluster.__aexit__(None, None, None)
     user.kubectl("get", "configmap", "notes", "-n", "lab")
     user.kubectl("delete", "namespace", "lab")
 
@@ -363,7 +363,7 @@ async def test_detaching_keeps_what_the_user_has_applied_or_made_a_dependent(
     with pytest.warns(
         podwire.PodwireWarning, match="did not remove configmaps/default/applied"
     ) as caught:
-        await cluster.__aexit__()
+        await cluster.__aexit__(None, None, None)
     assert not linecache.getline(caught[0].filename, caught[0].lineno)
     assert not user.get("configmap", "dependent")["metadata"].get("ownerReferences")
     user.kubectl("delete", "configmap/applied", "configmap/dependent")
@@ -517,7 +517,7 @@ async def test_only_a_run_that_has_written_needs_the_control_plane_to_detach(use
     try:
         user.run([sys.executable, "-c", script, user.name])
         with pytest.raises(podwire.PodwireError, match=r"could not remove the objects .* etcd"):
-            await cluster.__aexit__()
+            await cluster.__aexit__(None, None, None)
     finally:
         user.podwire("heal")
     async with Cluster.attach(user.name):
