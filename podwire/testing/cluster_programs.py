@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.testing.history.recorder import History
-    from podwire.testing.instances.verdict import MayFail
     from podwire.testing.serving.programs import Program
 
 T = TypeVar("T")
@@ -95,7 +94,7 @@ class ClusterPrograms(ClusterObjects):
         pre_stop: int = 0,
         service_account: str = "",
         startup_timeout: float | None = None,
-        may_fail: MayFail = (),
+        may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
@@ -293,7 +292,7 @@ class ClusterPrograms(ClusterObjects):
         pod: str = "",
         node: str = "",
         namespace: str = "default",
-        may_fail: MayFail = (),
+        may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:
         """Run a coroutine function once inside a pod, and return its result.

@@ -348,7 +348,7 @@ class SyncMethods:
         pre_stop: int = 0,
         service_account: str = "",
         startup_timeout: float | None = None,
-        may_fail: MayFail = (),
+        may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
@@ -360,7 +360,7 @@ class SyncMethods:
         pod: str = "",
         node: str = "",
         namespace: str = "default",
-        may_fail: MayFail = (),
+        may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:
         """Run a coroutine function once inside a pod, and return its result.  See ``Cluster.call``."""

@@ -205,7 +205,6 @@ class Keeper:
         self._connection.send(offer=True)
         start = self._expect("start")
         self._log_run(time.monotonic(), None, is_start=True)
-        self._own_exit = None
         try:
             was_killed = self._run_and_report(start)
             if was_killed:
@@ -216,6 +215,7 @@ class Keeper:
             raise
         finally:
             self._log_run(*(self._own_exit or (time.monotonic(), None)), is_start=False)
+            self._own_exit = None
 
     def _log_run(self, at: float, code: int | None, *, is_start: bool) -> None:
         """Record a start or an end; only an exit that nothing has requested has a ``code``."""

@@ -6,10 +6,9 @@ import itertools
 import sysconfig
 import traceback
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.installation import EMULATOR, IMPORT_ROOT
-from podwire.emulator.base.user_warnings import PodwireWarning, issue_warning
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,21 +27,6 @@ LIBRARIES: Final = (
     "podwire/emulator/",  # in tracebacks, the compiled modules have relative paths
 )
 _LOOP_FILE: Final = "/asyncio/events.py"
-# Each of these lists receives the errors of the ``serve`` blocks that exit.
-COLLECTORS: Final[list[list[ServedError]]] = []
-
-
-class ServedCodeWarning(PodwireWarning):
-    """Served code raised an exception that it did not handle, or made a rejected call."""
-
-
-class ServedError(NamedTuple):
-    """``place`` is equal for repetitions of an error.  A fatal error fails a search."""
-
-    place: str
-    text: str
-    error: BaseException
-    is_fatal: bool
 
 
 class ErrorLog:
@@ -149,8 +133,3 @@ def has_users_assertion(error: BaseException) -> bool:
         if _is_pytest_failure(type(each)) or (files and is_users(files[-1])):
             return True
     return False
-
-
-def warn(text: str) -> None:
-    """Show a warning, also under ``-W error``: a test may provoke errors in served code."""
-    issue_warning(text.rstrip(), ServedCodeWarning)

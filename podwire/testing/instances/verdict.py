@@ -16,8 +16,6 @@ from podwire.testing.known_exits import REQUESTED_CODES
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-MayFail = type[BaseException] | int | tuple[type[BaseException] | int, ...]
-
 MAX_EXIT_CODE: Final = 255
 # A restarted program has recovered when it has been ready for this long.  Many servers open their
 # port before they read their files.
