@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.clock import unfrozen_s
 from podwire.emulator.base.cpython.abandoned_threads import abandon_at_exit, make_abandonable
 from podwire.emulator.base.cpython.interrupts import request_exit
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.sim.loop import StalledError
 from podwire.testing.instances import activity
 from podwire.testing.instances.instance import CURRENT, State
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
 
 # For how long, in real time, a thread may keep the clock from advancing.
 STUCK_AFTER_S: Final = 30.0
+# How often the event loop looks at such a thread.
+CHECK_S: Final = 3.0
 # A call in a thread pool is endless if it has also taken this much virtual time.
 ENDLESS_AFTER_S: Final = 3600.0
 # A loop that is never idle lets the threads run after this many iterations.
@@ -95,6 +98,8 @@ class Threads:
         self._pools: dict[ThreadPoolExecutor | None, ThreadPoolExecutor] = {}
         self._busy_iterations = 0
         self.is_used = False
+        # The error of a rejected native call, for whose result a thread may wait forever.
+        self.lost_call = ""
 
     def adopt(self, thread: threading.Thread, start: Callable[[threading.Thread], None]) -> None:
         """Start a thread, which waits for its turn."""
@@ -241,9 +246,7 @@ class Threads:
         activity.switch_to(None)
         worker.resumed.release()
         try:
-            while not _acquire(worker.paused, True, STUCK_AFTER_S):
-                if not _is_in_debugger(worker.frame()):
-                    raise _stalled(worker, f"has run for {STUCK_AFTER_S:g} s of real time")
+            self._wait_until_paused(worker)
         except BaseException:
             abandon_at_exit(self._workers)  # the others may wait for this one
             self._release(worker)
@@ -253,6 +256,16 @@ class Threads:
         if worker.has_ended:
             worker.thread.join(STUCK_AFTER_S)
             del self._workers[worker.thread]
+
+    def _wait_until_paused(self, worker: Worker) -> None:
+        waited_s, step_s = 0.0, min(CHECK_S, STUCK_AFTER_S)
+        while not _acquire(worker.paused, True, step_s):
+            if _is_in_debugger(worker.frame()):
+                waited_s = 0.0
+            elif self.lost_call:
+                raise UsageError(self.lost_call)
+            elif (waited_s := waited_s + step_s) >= STUCK_AFTER_S:
+                raise _stalled(worker, f"has run for {STUCK_AFTER_S:g} s of real time")
 
     def _check_endless(self) -> None:
         for worker in self._workers.values():

@@ -162,14 +162,16 @@ async def test_the_api_clients_of_the_test_are_rejected(running: Cluster, admin:
 
 
 async def test_the_cluster_object_acts_for_the_test(running: Cluster) -> None:
-    async def use_cluster() -> str:
+    async def use_cluster() -> None:
         await running.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
         async with running.hang("bank", may_miss=True):
             pass
-        return (await running.kubectl("get", "configmap", "a", "-o", "name")).stdout
+        async with running.capture("node-0"):  # starts a process
+            pass
 
     async with running.serve(create_bank, name="bank", port=80):
-        assert await running.call(use_cluster) == "configmap/a\n"
+        await running.call(use_cluster)
+    assert (await running.get("configmap/a"))["metadata"]["name"] == "a"
 
 
 def test_a_sync_cluster_acts_for_the_test_in_the_thread_of_a_pod(running: Cluster) -> None:

@@ -124,11 +124,11 @@ def test_an_unsupported_client_names_run(stack: Stack, run: Callable[[Check], No
     host = "server" if stack.fails_at_lookup else ON_HOST
 
     async def check(cluster: Cluster) -> None:
-        with pytest.raises(UsageError, match=r"with run\(\)"):
-            async with asyncio.timeout(DEADLINE_S):
-                await cluster.call(bound(stack.module, "request", host))
+        async with asyncio.timeout(DEADLINE_S):
+            await cluster.call(bound(stack.module, "request", host))
 
-    run(check)
+    with pytest.raises(UsageError, match=r"with run\(\)"):
+        run(check)
 
 
 def command(stack: Stack, function: str, host: str) -> list[str]:

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
-    pytest.mark.filterwarnings("ignore:Rejected call"),
 ]
 
 
@@ -47,7 +46,9 @@ async def check_blocking_locks(cluster: podwire.Cluster, path: Path) -> None:
 
     async with (
         cluster.serve(elect, name=f"{path.name}-threads", replicas=2),
-        cluster.serve(on_the_loop, name=f"{path.name}-loop", replicas=2),
+        cluster.serve(
+            on_the_loop, name=f"{path.name}-loop", replicas=2, may_fail=podwire.UsageError
+        ),
     ):
         await asyncio.sleep(1)
         (leader,) = leaders

@@ -32,6 +32,7 @@ from podwire.testing.instances.instance import CURRENT, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.serving.network.errors import is_first_report, rejected
 from podwire.testing.serving.network.pod import known_addresses
+from podwire.testing.simulation.simulation import ThreadedLoop
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -114,6 +115,8 @@ def _report(instance: Instance, call: Call, what: str) -> None:
         alternative = "use a library that is based on Python's sockets"
         error = context.run(rejected, instance, what, alternative)
         if call.is_background:  # no caller gets EACCES, so the program could wait forever
+            if isinstance(instance.loop, ThreadedLoop):
+                instance.loop.threads.lost_call = str(error)
             instance.give_up(error)
 
 
