@@ -162,6 +162,7 @@ class PodTransport(Boundary, asyncio.Transport):
 
     def close(self) -> None:
         """Close the socket once the write buffer is empty, which can take as long as a cut."""
+        self._instance.record_handled_assertion()
         self._close(has_unread=self._unread_bytes > 0 and not self._is_reading)
 
     def _close(self, *, has_unread: bool) -> None:
