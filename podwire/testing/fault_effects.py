@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Self
 from podwire.cluster.faults.disruptions import has_ended
 from podwire.cluster.faults.misses import describe_miss, is_of_control_plane, watch_for
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.net.faults import CRASH, MACHINE, machines
+from podwire.emulator.net.faults import CRASH, machines
 from podwire.testing.held_work import has_held_work
 from podwire.testing.journal import cluster_time
 
@@ -91,11 +91,9 @@ class EffectCheck:
             f"The {each}." for each in await injector.incident_warnings(effects.faults)
         ]
         targets = machines(*injector.places) if effects.scope is None else effects.scope.targets
-        if process is not None and process.pods is not None:
-            targets = (process.pods,)
-        named = [each for each in targets if each.kind != MACHINE]
-        effects.pods = await injector.pods_of(named or targets)
-        if effects.kind == CRASH and named:
+        named = None if process is None else process.pods
+        effects.pods = await injector.pods_of(targets if named is None else [named])
+        if effects.kind == CRASH and named is not None:
             effects.count += sum(not has_ended(each) for each in effects.pods)
 
     async def _end_watch(self) -> None:

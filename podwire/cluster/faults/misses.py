@@ -194,6 +194,10 @@ class _Case:
         self._fault = traffic.fault
         self._paths = traffic.paths
         self._pods = [each for each in effects.pods if not has_ended(each)]
+        # The sockets of a pod on its node's network can look like those of daemons.
+        self._counts_cluster = not effects.has_programs or any(
+            each["spec"].get("hostNetwork") and is_users(key_of(each)) for each in self._pods
+        )
 
     def miss(self) -> Miss | None:
         effects, process = self._effects, self._effects.process
@@ -223,7 +227,7 @@ class _Case:
         is_active = self._has_matched_activity(packets)
         if not is_active:
             packets = 0
-        if not effects.has_programs:
+        if self._counts_cluster:
             packets += count.cluster_packets or 0
         miss = self._of_matched(packets)
         if packets and miss is None:
@@ -256,7 +260,7 @@ class _Case:
         expected = round(packets * impairment.chance, 9)
         if expected >= MIN_EXPECTED or 0 < impairment.mtu < largest:
             return None
-        if self._has_dropped_large_cluster_packets() and not self._effects.has_programs:
+        if self._has_dropped_large_cluster_packets() and self._counts_cluster:
             return None
         matched = f"it matched {counted(packets, 'packet')}"
         if impairment.mtu and not impairment.chance:
@@ -365,7 +369,7 @@ class _Case:
         )
 
     def _of_pods(self, process: ProcessFault) -> Miss | None:
-        if not self._effects.has_programs and (not self._paths or self._has_probes()):
+        if self._counts_cluster and (not self._paths or self._has_probes()):
             return None
         is_reached = any(map(self._is_between_sides, self._paths)) or self._may_be_hidden()
         if is_reached or self._has_failed_probes():
@@ -390,7 +394,7 @@ class _Case:
     def _uses_machines(self) -> bool:
         """Return whether the test's traffic or commands may have needed the fault's machines."""
         named = self._traffic.named
-        if not self._effects.has_programs or not named.isdisjoint(self._effects.commands):
+        if self._counts_cluster or not named.isdisjoint(self._effects.commands):
             return True
         return self._may_be_hidden() or any(
             not named.isdisjoint(each.machines) or self._traffic.is_relayed(each)
@@ -415,7 +419,7 @@ class _Case:
             return self._missed(f"none of the test's packets passed {effects.node}", remedy)
         largest = max((each["largest_sent"] for each in self._traffic.tallies), default=0)
         fits = largest + MAX_TUNNEL_BYTES <= min(effects.mtu, DEFAULT_MTU)
-        if fits and effects.has_programs and self._paths:
+        if fits and not self._counts_cluster and self._paths:
             reason = f"the longest of the test's packets had only {largest} bytes"
             return Miss(reason, "Lower the size, or send more data at a time")
         return None

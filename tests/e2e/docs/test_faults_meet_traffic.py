@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 LINK_FAULT: Final = re.compile(r"cluster\.(cut|impair)\(")
-WARNING: Final = "matched none of the test's packets"
 # What listings take for granted.
 HEADER: Final = "import pytest\nfrom podwire import Cluster\n"
 AS_TEST: Final = """
@@ -28,7 +27,7 @@ AS_TEST: Final = """
 async def test_listing(podwire_cluster):
     cluster = podwire_cluster
 """
-# It proves that the warning would be visible.
+# It proves that a miss would be visible.
 MISSING: Final = """
 async with cluster.cut("node-0", "node-1"):
     await cluster.exec("node-0", "ping", "-c", "1", "node-0")
@@ -67,9 +66,11 @@ def test_only_a_planted_fault_misses(tmp_path: Path) -> None:
     assert len(modules) >= 10
     files = {f"test_example_{number}.py": source for number, source in enumerate(modules)}
     files["test_planted.py"] = HEADER + as_test(MISSING)
-    _, output = run_plain_pytest(tmp_path, files, *files, "-W", "always", "--tb=no", "-rf")
+    _, output = run_plain_pytest(tmp_path, files, *files, "--tb=short", "-rf")
     # The listing about reports fails on purpose.
-    assert set(re.findall(r"^FAILED \S+::(\w+)", output, re.MULTILINE)) == {"test_the_page_loads"}
+    failed = re.findall(r"^FAILED (\S+)", output, re.MULTILINE)
+    others = {each.partition("::")[2] for each in failed if not each.startswith("test_planted.py")}
+    assert others == {"test_the_page_loads"}, output
+    assert "test_planted.py::test_listing" in failed
+    assert len(re.findall(r"^E .*MissedFaultError", output, re.MULTILINE)) == 1, output
     assert " error" not in output.splitlines()[-1], output
-    assert output.count(WARNING) == 1, output
-    assert "test_planted.py::test_listing" in output

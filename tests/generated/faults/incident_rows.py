@@ -45,7 +45,9 @@ async def _measure(
     name: str, peer: Peer, port: int, datagrams: int, scene: Scene, case: Case
 ) -> list[str]:
     nodes, probability = case.values["incident-nodes"], case.values["probability"]
-    async with scene.cluster.incident(name, _NODES[nodes], probability=int(probability)):
+    async with scene.cluster.incident(
+        name, _NODES[nodes], probability=int(probability), may_miss=nodes == "other"
+    ):
         during = await _count_losses(peer, port, datagrams)
     after = await _count_losses(peer, port, datagrams)
     expected = range(1) if nodes == "other" else _LOSSES[probability]

@@ -84,9 +84,11 @@ def partial_cut(run: Measurement) -> Injection:
     return scheduled(), Effect(loss=PERCENT)
 
 
-def impair(run: Measurement, names: tuple[str, str] | None = None, **settings: Any) -> Injection:
+def impair(
+    run: Measurement, names: tuple[str, str] | None = None, *, spares: bool = False, **settings: Any
+) -> Injection:
     sides, options = _sides(run, names)
-    options["may_miss"] = "port" in settings
+    options["may_miss"] = spares or "port" in settings
     return run.scene.cluster.impair(*sides, **settings, **options), Effect(**settings)
 
 
@@ -236,7 +238,11 @@ LINK_ROWS: Final = (
         allows=_has_exact_times,
         sides=("nodes", "pods", "one-pod"),
     ),
-    _row("impair-mtu-fits", "mtu", lambda run: impair(run, mtu=int(run.wire.largest.high))),
+    _row(
+        "impair-mtu-fits",
+        "mtu",
+        lambda run: impair(run, spares=True, mtu=int(run.wire.largest.high)),
+    ),
     _row("impair-mtu-exceeded", "mtu", lambda run: impair(run, mtu=int(run.wire.largest.low) - 1)),
     _row("impair-namespace", "namespace", lambda run: impair(run, delay=DELAY_S), **_NAMESPACED),
     _row(

@@ -27,7 +27,7 @@ VALUES: Final = SETUP._asdict() | {
     "packets": "small",
     "flow": "old",
 }
-NOTHING: Final = {"loss": 100, "port": 1, "may_miss": True}
+NOTHING: Final = {"loss": 100, "port": 1}
 RATE: Final = 500_000
 # The protocol, the injected settings, the promised ones, and a part of the expected problem.
 PLANTED: Final[tuple[tuple[str, dict[str, Any], dict[str, Any], str], ...]] = (
@@ -60,7 +60,8 @@ PLANTED: Final[tuple[tuple[str, dict[str, Any], dict[str, Any], str], ...]] = (
 async def problems_of(
     scene: LinkScene, injected: dict[str, Any], promised: dict[str, Any], **values: str
 ) -> str:
-    fault = scene.cluster.impair("client", **{"far": "server", "one_way": True, **injected})
+    options = {"far": "server", "one_way": True, "may_miss": True, **injected}
+    fault = scene.cluster.impair("client", **options)
     run = Measurement(scene, Case(LINK_ROWS[0], VALUES | values))
     return "\n".join(await run.run([(fault, Effect(**promised))]))
 

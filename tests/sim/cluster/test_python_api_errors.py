@@ -121,9 +121,8 @@ async def test_arguments_without_an_effect_are_reported(podwire_cluster: Cluster
         (await c.topology()).delay_s("nope", "node-0")
     with pytest.raises(UsageError, match="reorder has no effect without delay"):
         c.impair("node-0", reorder=50)
-    with pytest.warns(RuntimeWarning, match="reorder has no effect"):
-        async with c.impair("node-0", reorder=50, duplicate=1):
-            pass
+    with pytest.raises(UsageError, match="reorder has no effect without delay"):
+        c.impair("node-0", reorder=50, duplicate=1)
 
 
 def test_the_arguments_of_the_marker_are_checked() -> None:

@@ -56,7 +56,7 @@ async def test_deletion_is_graceful_and_reaches_each_replica(podwire_cluster) ->
         first.remove(name := await cluster.delete_pod("service/web"))
         await asyncio.sleep(1)
         assert is_deleting(await cluster.get(f"pod/{name}"))
-        assert await cluster.delete_pod(name) is None
+        assert await cluster.delete_pod(name, may_miss=True) is None
 
 
 @virtual
@@ -67,7 +67,9 @@ async def test_a_number_names_one_replica_and_then_its_replacement(podwire_clust
     (kept,) = before - {await cluster.delete_pod("deploy/web#0")}
     await asyncio.sleep(5)
     (new,) = {*map(name_of, await pods(cluster, "web"))} - before
-    async with cluster.schedule("- {cut: [deployment/web#0, default/deployment/web#1]}"):
+    async with cluster.schedule(
+        "- {cut: [deployment/web#0, default/deployment/web#1]}", may_miss=True
+    ):
         await asyncio.sleep(1)
         (active,) = (await cluster.topology()).faults
         assert [each.name for each in active.fault.targets] == [new, kept]
@@ -97,7 +99,7 @@ async def test_each_restart_replaces_all_pods(podwire_cluster) -> None:
 @virtual
 async def test_a_drain_waits_for_the_budget_and_leaves_bare_pods(podwire_cluster) -> None:
     cluster = podwire_cluster
-    async with cluster.drain("node-1"):
+    async with cluster.drain("node-1", may_miss=True):
         await start(cluster, "Deployment", "web")
     spec = {"selector": {"matchLabels": {"app": "web"}}, "maxUnavailable": 0}
     await cluster.apply(manifest("PodDisruptionBudget", "web", spec, "policy/v1"))
@@ -126,7 +128,7 @@ async def test_a_fault_applies_to_a_replacement_that_does_not_exist_yet(podwire_
         await cluster.wait("pod/db-0", "condition=Ready=False")
         await cluster.delete_pod("db-1")
         await cluster.wait("pod/db-1", "delete")
-        assert await cluster.reset("db-1") == 0
+        assert await cluster.reset("db-1", may_miss=True) == 0
         await (crash := cluster.crash("db-1")).__aenter__()
         with pytest.raises(podwire.UsageError, match="unknown name 'db-2'"):
             await cluster.reset("db-2")

@@ -195,7 +195,7 @@ def test_an_exit_follows_its_fault() -> None:
             cluster.serve(prices, name="prices", port=80),
             cluster.session(pod="shop") as http,
         ):
-            await cluster.reset("prices")
+            await cluster.reset("prices", may_miss=True)
             await asyncio.sleep(0.01)
             async with cluster.crash("prices"):
                 await asyncio.sleep(3)

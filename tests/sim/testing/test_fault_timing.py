@@ -97,7 +97,7 @@ async def test_a_cut_ends_at_its_time_and_a_block_takes_none(
         sender.sendto(b"first")  # resolves the neighbor
         await asyncio.sleep(1)
         began_at = loop.time()
-        async with cluster.cut("a", "b"):
+        async with cluster.cut("a", "b", may_miss=True):
             pass
         async with cluster.schedule([{"at": "1s", "for": "1s", "cut": ["a", "b"]}]):
             assert loop.time() == began_at
