@@ -271,6 +271,7 @@ class ClusterFaults(ClusterObjects):
         self, name: str, near: str, far: str | None, namespace: str, may_miss: bool
     ) -> int:
         """Inject a kind of fault that happens once, and return its count."""
+        __tracebackhide__ = True
         kind = KINDS[name]
         _check_targets(kind, near, far)
         with python_remedies():
@@ -285,13 +286,14 @@ class ClusterFaults(ClusterObjects):
 
     def _effect_check(self, effects: Effects, may_miss: bool) -> EffectCheck:
         check_switches(may_miss=may_miss)
-        return EffectCheck(self, effects, may_miss=may_miss)
+        return EffectCheck(self, self._injector, effects, may_miss=may_miss)
 
     @contextlib.asynccontextmanager
     async def _inject(
         self, name: str, target: str, may_miss: bool, /, **options: object
     ) -> AsyncGenerator[None]:
         """Keep a fault of a process, or an incident, active during the block."""
+        __tracebackhide__ = True
         injector, faults = await self._plan(name, target, None, options)
         effects = Effects(name, f"{name} {target}", faults)
         if name == CRASH and effects.process is not None and effects.process.pods is not None:
@@ -308,6 +310,7 @@ class ClusterFaults(ClusterObjects):
         self, name: str, near: str, far: str | None, may_miss: bool, /, **options: object
     ) -> AsyncGenerator[InjectedFault]:
         """Keep a link fault active during the block, and count its packets."""
+        __tracebackhide__ = True
         injector, faults = await self._plan(name, near, far, options)
         counted_faults = self._machines.counted_faults
         (link,) = (each for each in injector.as_stored(faults) if isinstance(each, LinkFault))
@@ -639,6 +642,7 @@ class ClusterFaults(ClusterObjects):
         may_miss: bool,
     ) -> AsyncGenerator[None]:
         """Keep a setting of a machine or pod changed during the block."""
+        __tracebackhide__ = True
         async with setting:
             # The traffic of a pod is not watched.
             machine = self._machines.find(node)

@@ -8,30 +8,42 @@ import os
 from typing import TYPE_CHECKING, Final, Self
 
 from podwire.cluster.faults.disruptions import has_ended
-from podwire.cluster.faults.misses import describe_miss, is_of_control_plane, watch_for
+from podwire.cluster.faults.misses import (
+    MissedFaultError,
+    describe_miss,
+    is_of_control_plane,
+    watch_for,
+)
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.faults import CRASH, machines
 from podwire.testing.held_work import has_held_work
 from podwire.testing.journal import cluster_time
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.cluster.faults.injector import Injector
     from podwire.cluster.faults.misses import Effects
-    from podwire.testing.cluster_faults import ClusterFaults
+    from podwire.testing.cluster_objects import ClusterObjects
     from podwire.testing.injected_fault import InjectedFault
 
 _WATCH_NUMBERS: Final = itertools.count()
 
 
-class MissedFaultError(AssertionError):
-    """A fault has had no effect, so the test has not tested what it claims to."""
-
-
 class EffectCheck:
     """The block around a fault; it raises ``MissedFaultError`` after the fault has been healed."""
 
-    def __init__(self, cluster: ClusterFaults, effects: Effects, *, may_miss: bool) -> None:
+    def __init__(
+        self,
+        cluster: ClusterObjects,
+        injector: Callable[[], Awaitable[Injector]],
+        effects: Effects,
+        *,
+        may_miss: bool,
+    ) -> None:
         self.effects = effects
         self._cluster = cluster
+        self._injector = injector
         self._counted = cluster._machines.counted_faults
         self._status = cluster._machines.initial_status
         self._is_open = not (may_miss or is_of_control_plane(effects, self._status))
@@ -70,7 +82,8 @@ class EffectCheck:
     async def conclude(self) -> None:
         """Reach the verdict, once; a fault that names pods must still be active."""
         effects, is_open, self._is_open = self.effects, self._is_open, False
-        if not is_open or follows_drawn_faults(self._cluster):
+        # The faults of ``chaos()`` can make those of the test miss.
+        if not is_open or self._cluster._chaos.injected:
             return
         await self._end_watch()
         effects.duration_s = cluster_time() - effects.began_at
@@ -86,7 +99,7 @@ class EffectCheck:
     async def _investigate(self) -> None:
         """Add the pods of the fault, and the obstacles to an incident."""
         effects, process = self.effects, self.effects.process
-        injector = await self._cluster._injector()
+        injector = await self._injector()
         effects.remarks += [
             f"The {each}." for each in await injector.incident_warnings(effects.faults)
         ]
@@ -104,8 +117,3 @@ class EffectCheck:
     def _has_programs(self) -> bool:
         cluster = self._cluster
         return bool(cluster._served or cluster._host_programs or cluster._chaos.client_pods)
-
-
-def follows_drawn_faults(cluster: ClusterFaults) -> bool:
-    """Return whether ``chaos()`` has injected faults, which can make those of the test miss."""
-    return bool(cluster._chaos.injected)

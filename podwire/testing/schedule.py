@@ -29,7 +29,7 @@ from podwire.cluster.faults.checks import (
     check_process_fault,
     is_program,
 )
-from podwire.cluster.faults.misses import OPT_OUT
+from podwire.cluster.faults.misses import OPT_OUT, MissedFaultError
 from podwire.cluster.faults.targets import UnknownTargetError, readings, split_names
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
@@ -41,7 +41,6 @@ from podwire.emulator.net.fault_settings import TIMES, impairment_of, parse_sett
 from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.testing.blocks import check_text
-from podwire.testing.fault_effects import MissedFaultError, follows_drawn_faults
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -363,6 +362,7 @@ async def keep_schedule(
     may_miss: bool,
 ) -> AsyncGenerator[None]:
     """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node."""
+    __tracebackhide__ = True
     first = await injector()
     unresolved = await _check_in_advance(first, entries)
     entries = _sorted(entries)
@@ -402,6 +402,6 @@ async def keep_schedule(
     # A block that ends early must not hide a misspelled pod.
     for entry in unresolved:
         await (await injector()).plan(entry.kind, *entry.places, **entry.options)
-    if misses and not (may_miss or follows_drawn_faults(cluster)):
+    if misses and not (may_miss or cluster._chaos.injected):
         texts = (f"at {entries[index].at_s:g} s, {misses[index]}" for index in sorted(misses))
         raise MissedFaultError("schedule: " + "\n\n".join(texts))

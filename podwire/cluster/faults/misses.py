@@ -58,6 +58,10 @@ _STATIC_NETWORKS: Final = ("flannel", "calico")
 _SEND_TRAFFIC: Final = "Send the requests, and await them, while the fault is active"
 
 
+class MissedFaultError(AssertionError):
+    """A fault has had no effect, so the test has not tested what it claims to."""
+
+
 class Miss(NamedTuple):
     """Why a fault has had no effect, and what to change."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 import pytest
 
@@ -13,10 +14,19 @@ pytestmark = pytest.mark.e2e
 
 async def greet() -> None:
     def respond(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
+        writer.write(b"hello")
         writer.close()
 
     await (await asyncio.start_server(respond, port=80)).serve_forever()
+
+
+async def request(address: str, timeout_s: float) -> bytes:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            reader, writer = await asyncio.open_connection(address, 80)
+            with contextlib.closing(writer):
+                return await reader.read()
+    return b""
 
 
 def test_only_the_misplaced_faults_fail() -> None:
@@ -28,9 +38,6 @@ def test_only_the_misplaced_faults_fail() -> None:
     ):
         address = cluster.get("pod/bank")["status"]["podIP"]
 
-        def request(timeout_s: int) -> int:
-            return cluster.exec("shop", "curl", "-sm", str(timeout_s), address).exit_code
-
         for block in (
             cluster.cut("node-0", "node-2"),
             cluster.impair("shop", "bank", mtu=1400),
@@ -39,7 +46,7 @@ def test_only_the_misplaced_faults_fail() -> None:
             cluster.crash("dns"),
         ):
             with pytest.raises(AssertionError, match="shop on node-0 → pod default/bank"), block:
-                assert request(30) == 0
+                assert cluster.call(request, address, 30, pod="shop")
         for block in (cluster.hang("bank"), cluster.hang("node-1"), cluster.cut("shop", "bank")):
             with block:
-                assert request(1) != 0
+                assert not cluster.call(request, address, 0.3, pod="shop")

@@ -33,9 +33,18 @@ def verdict(impairment: Impairment, *, is_complete: bool = True, **counted: Any)
     """Return the message about a fault between two pods that has matched ten active packets."""
     fault = LinkFault(*SIDES, impairment)
     tally = {
-        "fault": to_json(fault), "since": 0, "packets": 10, "cluster_packets": 0,
-        "stranded": {}, "remote": {}, "has_activity": True, "active_remote": [],
-        "largest": 500, "cluster_largest": 0, "flows": [], "has_all_flows": True,
+        "fault": to_json(fault),
+        "since": 0,
+        "packets": 10,
+        "cluster_packets": 0,
+        "stranded": {},
+        "remote": {},
+        "has_activity": True,
+        "active_remote": [],
+        "largest": 500,
+        "cluster_largest": 0,
+        "flows": [],
+        "has_all_flows": True,
         **counted,
     }
     report: Any = {"tallies": [tally], "addresses": {}, "exec_probes": ["probe"]}
