@@ -103,16 +103,23 @@ def foreign_content(
     for obj in objects:
         if uid_of(obj) in own or is_deleting(obj) or not _contains(container, obj):
             continue
-        is_automatic = (obj["kind"], name_of(obj)) in _IN_EVERY_NAMESPACE or obj["kind"] in _OF_PODS
-        if obj["kind"] == "Endpoints":
-            is_automatic = (namespace_of(obj), name_of(obj)) in services or (
-                "endpoints.kubernetes.io/managed-by" in labels_of(obj)
-            )
-        if not (is_automatic and not _is_written_by_hand(obj)) and not (
-            container["kind"] == "Namespace" and _is_generated(obj)
-        ):
+        is_derived = container["kind"] == "Namespace" and _is_generated(obj)
+        if not is_derived and not _is_automatic(obj, services):
             return obj
     return None
+
+
+def _is_automatic(obj: Object, services: Collection[tuple[str, str]]) -> bool:
+    """Return whether the cluster has put an object without an owner into its namespace."""
+    if _is_written_by_hand(obj):
+        return False
+    if obj["kind"] == "Endpoints":
+        is_managed = "endpoints.kubernetes.io/managed-by" in labels_of(obj)
+        return is_managed or (namespace_of(obj), name_of(obj)) in services
+    if obj["kind"] == "Secret":  # until 2021, each service account had one
+        is_token = obj.get("type") == "kubernetes.io/service-account-token"
+        return is_token and "-token-" in name_of(obj)
+    return obj["kind"] in _OF_PODS or (obj["kind"], name_of(obj)) in _IN_EVERY_NAMESPACE
 
 
 def _contains(container: Object, obj: Object) -> bool:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
@@ -35,20 +34,31 @@ WITHIN_S: Final = 330.0
 
 @contextlib.contextmanager
 def recovering(cluster: Cluster) -> Generator[None]:
-    """After the block, wait for the programs that were ready before it; raises TimeoutError."""
+    """After the block, wait for the programs that were ready before it.
+
+    Raises TimeoutError, or AssertionError if one has ended for good.
+    """
     machines = cluster._machines
     programs = _programs(cluster)
     before = run_blocking(_ready_pods(machines)) if programs else {}
     yield
+    ended = []
     for key, program in programs.items():
         if key not in before or program not in (*cluster._served.values(), *cluster._host_programs):
             continue
         waiting = _until_recovered(machines, program, before[key])
         loop = None if isinstance(program, HostProgram) else program._loop
         if loop is None or loop.is_running() or loop.is_closed():
-            run_blocking(waiting)
-        else:
-            loop.run_until_complete(waiting)  # an async fixture's loop stops between tests
+            has_recovered = run_blocking(waiting)
+        else:  # an async fixture's loop stops between tests
+            has_recovered = loop.run_until_complete(waiting)
+        if not has_recovered:
+            ended.append(f"pod/{key[1]}")
+    if ended:
+        raise AssertionError(
+            f"the program of {' and '.join(ended)} has ended during the test, and later tests of "
+            "its fixture would miss it: use crash(), after which it restarts"
+        )
 
 
 def _programs(cluster: Cluster) -> dict[tuple[str, str], Program]:
@@ -64,7 +74,7 @@ async def _ready_pods(machines: Machines) -> dict[tuple[str, str], Object]:
     return {(namespace_of(pod), name_of(pod)): pod for pod in pods if is_ready(pod)}
 
 
-async def _until_recovered(machines: Machines, program: Program, pod: Object) -> None:
+async def _until_recovered(machines: Machines, program: Program, pod: Object) -> bool:
     namespace, name = namespace_of(pod), name_of(pod)
     missing = f"pod/{name}, which a wider fixture runs, did not recover from the test"
     async with (
@@ -75,13 +85,9 @@ async def _until_recovered(machines: Machines, program: Program, pod: Object) ->
         uids = {each["metadata"]["uid"] for each in (await api.list(PODS, namespace)).items}
         is_deleted = pod["metadata"]["uid"] not in uids
         if is_deleted and pod["metadata"].get("ownerReferences"):
-            return  # its workload replaces it
+            return True  # its workload replaces it
         if is_deleted or (isinstance(program, HostProgram) and _has_ended(program)):
-            issue_warning(
-                f"the program of pod/{name} has ended during the test, and later tests of its "
-                "fixture will miss it: use crash(), after which it restarts",
-            )
-            return
+            return False
         # The pod's status can be older than the crash, so the program is asked first.
         if isinstance(program, HostProgram):
             await program.until_listening(machines, api)
@@ -89,6 +95,7 @@ async def _until_recovered(machines: Machines, program: Program, pod: Object) ->
         else:
             await poll(lambda: program._living() is not None, bool, WITHIN_S)
         await _until_forwarded(machines, api, namespace, name)
+    return True
 
 
 def _has_ended(program: HostProgram) -> bool:

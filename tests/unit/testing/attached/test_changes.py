@@ -87,6 +87,7 @@ def test_all_owners_above_a_users_object_release_it_from_the_top(dependent: Obje
 def test_a_namespace_goes_last_with_what_the_cluster_has_put_into_it() -> None:
     automatic = [new("ServiceAccount", "default"), new("ConfigMap", "kube-root-ca.crt")]
     automatic.append(new("WorkloadEndpoint", "of-a-pod"))
+    automatic.append(new("Secret", "a-token-b") | {"type": "kubernetes.io/service-account-token"})
     assert compare([LAB, SETTINGS], [LAB, SETTINGS, *automatic])[0].added == ["settings"]
     assert compare([LAB, SETTINGS], [LAB, *automatic])[0].added == ["lab"]
 
