@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import pytest
 
 from podwire import features
+from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.base.version import VERSION
 from podwire.testing.backends.leftovers import remove_leftovers
 from podwire.testing.patches.installer import assign
@@ -162,6 +163,8 @@ class RealTest:
         report_pass(self._item, file, rate.total, [*rate.remarks(), verdicts.BY_CHANCE])
         if rate.passed:
             report_scheduled(self._item, rate.passed[0].scheduled, len(rate.passed))
+        for text in dict.fromkeys(text for each in rate.passed for text in each.warnings):
+            issue_warning(text)
 
     def _fail(self, summary: str, run: Run, outcome: Outcome) -> NoReturn:
         """End the test as a fork has ended."""

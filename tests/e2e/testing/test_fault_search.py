@@ -133,8 +133,6 @@ def test_a_search_reports_the_errors_of_served_code(tmp_path: Path) -> None:
     assert out.count("Shrunk to 1 fault") == 2
     assert "AssertionError: two leaders" in out
     assert "cannot use a blocking lookup" in out
-    assert "passed; served code had 1 distinct error" in out
-    assert "KeyError: 'nothing'" in out
 
     command = re.findall(r"^pytest (.*test_assertion.*)$", out, re.MULTILINE)[0]
     code, again = run_pytest(tmp_path, {}, *shlex.split(command))

@@ -237,6 +237,7 @@ TABLE = """
     async def test_passed_own_session(podwire_session):
         assert podwire_session == "the user's"
 """
+REPLAY_FILE = "version: 2\nseed: 5\nfaults: []\n"
 # From the worst to the best.
 OUTCOMES = ("failed", "xfailed", "skipped", "passed")
 
@@ -255,7 +256,7 @@ def test_each_way_to_fail_a_test_fails_a_search_and_a_replay(time: str, tmp_path
     files = {
         "conftest.py": CONFTEST,
         "test_it.py": TABLE.replace("TIME", repr(time)),
-        "file.yaml": "version: 2\nseed: 5\nfaults: []\n",
+        "file.yaml": REPLAY_FILE,
     }
     _, out = run_pytest(tmp_path, files, *PLUGINS, "--tb=short")
     reports = reports_in(tmp_path)
@@ -298,7 +299,6 @@ UNDER_FAULTS = """
         with subtests.test():
             assert not await faults_in(podwire_cluster)
 
-    @pytest.mark.podwire(time="virtual")
     async def test_check(podwire_cluster):
         check.is_false(await faults_in(podwire_cluster))
 
@@ -381,6 +381,32 @@ ORDINARY = """
 def test_a_failure_that_is_not_raised_has_a_report(tmp_path: Path) -> None:
     _, out = run_pytest(tmp_path, {"test_it.py": ORDINARY}, *PLUGINS)
     assert out.count("fault timeline") == 2, out
+
+
+WARNINGS = """
+    import warnings
+    import podwire, pytest
+
+    @pytest.fixture
+    def podwire_cluster():
+        pass
+
+    @pytest.mark.parametrize("way", [
+        pytest.param("virtual", marks=pytest.mark.podwire(time="virtual", explore=1)),
+        pytest.param("real", marks=pytest.mark.podwire(explore=1)),
+        pytest.param("replay", marks=pytest.mark.podwire(replay="file.yaml")),
+    ])
+    async def test_it(podwire_cluster, way):
+        warnings.warn(f"from a {way} run", podwire.PodwireWarning)
+"""
+
+
+def test_pytest_shows_podwires_warnings_of_forked_runs(tmp_path: Path) -> None:
+    files = {"conftest.py": CONFTEST, "test_it.py": WARNINGS, "file.yaml": REPLAY_FILE}
+    code, out = run_pytest(tmp_path, files, *PLUGINS)
+    assert code == 0, out
+    ways = re.findall(r"PodwireWarning: from a (\w+) run", out)
+    assert ways == ["virtual", "real", "replay"], out
 
 
 RERUNS = """
