@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from podwire.testing.plugin.state import CLUSTER_FIXTURES, run_state, uses_cluster
+from podwire.testing.plugin.state import CLUSTER_FIXTURES, run_state
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -66,7 +66,8 @@ def _fixture_advice(item: pytest.Item, error: BaseException | None) -> dict[str,
     if not isinstance(error, pytest.fail.Exception):
         return {}
     message = str(error)
-    if not uses_cluster(item) and not any(name in message for name in CLUSTER_FIXTURES):
+    requested = getattr(item, "fixturenames", ())
+    if not any(name in requested or name in message for name in CLUSTER_FIXTURES):
         return {}
     from podwire.testing.plugin.fixture_advice import TITLE, advice_for
 

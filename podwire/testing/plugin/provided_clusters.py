@@ -149,6 +149,7 @@ def _restored(
         yield cluster
     if run_on_private_loop(snapshot.restore(cluster.name)):
         run_on_private_loop(cluster.topology())  # updates cluster.nodes
+    cluster._supervision.raise_cancelled()
 
 
 @contextlib.contextmanager
