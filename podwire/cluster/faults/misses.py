@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents import networks
 from podwire.cluster.faults.checks import SERVERS
 from podwire.cluster.faults.counts import Ledger
 from podwire.cluster.faults.disruptions import has_ended
@@ -53,8 +54,6 @@ MAX_PODS: Final = 8
 OPT_OUT: Final = "If that is intended, pass may_miss=True."
 # The kinds that end connections, so that the loss of a FIN matters.
 _CLOSING: Final = frozenset((CRASH, POWEROFF, "reset", "delete_pod", "rollout_restart", "drain"))
-# The networks whose routes do not depend on the quality of links.
-_STATIC_NETWORKS: Final = ("flannel", "calico")
 _SEND_TRAFFIC: Final = "Send the requests, and await them, while the fault is active"
 
 
@@ -283,15 +282,16 @@ class _Case:
         """Return whether a link has periodic traffic, which may be uncounted or not yet due."""
         if self._fault.involves_pods:
             return not self._fault.far and self._has_probes()
-        has_routing = self._status.get("network") != "flannel" or bool(self._status["routers"])
-        return not self._fault.far or has_routing
+        network = self._status.get("network", "")
+        is_passive = network in networks.NAMES and networks.find(network).is_passive
+        return not self._fault.far or not is_passive or bool(self._status["routers"])
 
     def _may_have_diverted_traffic(self, *, has_matched: bool) -> bool:
         """Return whether traffic may have passed the link if there were no faults."""
         paths, impairment = self._paths, self._fault.impairment
         if has_matched:
             # The probes of such a network detect a small MTU before the user's packets do.
-            is_adaptive = self._status.get("network") not in _STATIC_NETWORKS
+            is_adaptive = self._status.get("network") not in networks.WITHOUT_RELAYS
             return is_adaptive and self._has_dropped_large_cluster_packets()
         if self._may_lack_addresses() or any(map(self._traffic.lacks_backend, paths)):
             return True

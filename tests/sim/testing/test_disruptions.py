@@ -108,7 +108,7 @@ async def test_a_drain_waits_for_the_budget_and_leaves_bare_pods(podwire_cluster
     await cluster.wait("pod/bare")
     before = await uids(cluster, "web")
     async with cluster.drain("node-0"):
-        async with cluster.drain("node-0"):
+        async with cluster.drain("node-0", may_miss=True):
             await asyncio.sleep(12)
         assert await cordoned(cluster) == ["node-0"]
         assert await uids(cluster, "web") == before
