@@ -14,7 +14,6 @@ import weakref
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.user_warnings import issue_warning
 from podwire.testing.patches.installer import assign
 
 if TYPE_CHECKING:
@@ -59,15 +58,9 @@ def can_hold(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 def hold(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> None:
-    """Stop running the callbacks in whose context ``variable`` is ``owner``."""
-    if not can_hold(loop):
-        issue_warning(
-            f"stopping served code is not emulated on {type(loop).__module__}: its tasks keep "
-            "running; use asyncio's event loop",
-            stacklevel=1,
-        )
-        return
-    _filter_of(loop, variable).held.setdefault(owner, {})
+    """Stop running the callbacks in whose context ``variable`` is ``owner``, if ``can_hold``."""
+    if can_hold(loop):
+        _filter_of(loop, variable).held.setdefault(owner, {})
 
 
 def observe(

@@ -14,6 +14,7 @@ from podwire.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
+from podwire.testing.instances.freezer import can_hold
 from podwire.testing.instances.instance import Instance, State, outside_pods
 from podwire.testing.instances.ownership import OlderObjects
 from podwire.testing.serving import signals
@@ -157,6 +158,7 @@ class Replica:
         if run is None or asyncio.get_running_loop() is not self._loop:
             yield
             return
+        self._check_stoppable()
         run.instance.resets_connections = with_node
         if not with_node:
             self._on_exit(run)
@@ -179,6 +181,15 @@ class Replica:
         """Raise the error that has made the program unservable since its start, if any."""
         if self._unservable is not None:
             raise self._unservable
+
+    def _check_stoppable(self) -> None:
+        """Fail the block if a fault cannot stop the program's tasks."""
+        if not can_hold(self._loop):
+            text = (
+                f"a fault cannot stop the served code of pod/{self._pod} on the event loop of "
+                f"{type(self._loop).__module__}, so its tasks kept running: use asyncio's loop"
+            )
+            self._errors.add_rejection(UsageError(text))
 
     def _check_exception(self, error: BaseException) -> None:
         """Give up the program if an exception shows that it cannot be served."""
@@ -291,6 +302,7 @@ class Replica:
             self._kill()
         elif state == "frozen":
             if run is not None:
+                self._check_stoppable()
                 run.instance.freeze()
         elif run is not None:
             run.instance.resume()

@@ -14,6 +14,7 @@ from unittest.mock import ANY
 
 import aiohttp
 import pytest
+import uvloop
 from aiohttp import web
 
 import podwire
@@ -450,3 +451,18 @@ def test_a_killed_task_that_ignores_cancellation_never_runs_again() -> None:
 
     asyncio.run(main())  # it must not wait for the task
     assert ticks == []
+
+
+def test_a_fault_that_cannot_stop_the_code_fails_its_block(running: Cluster) -> None:
+    async def worker() -> None:
+        await asyncio.Event().wait()
+
+    async def main() -> None:
+        async with running.serve(worker, name="undisturbed"):
+            pass
+        with pytest.raises(UsageError, match=r"pod/frozen on the event loop of uvloop"):
+            async with running.serve(worker, name="frozen"), running.hang("frozen", may_miss=True):
+                pass
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(main())
