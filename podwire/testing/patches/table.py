@@ -213,10 +213,10 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
     Library("pytest", "6.2, 9.2"): {
         "pytest.FixtureDef: func cached_result": "moves fixtures onto the simulated event loop",
         "pytest.FixtureRequest: addfinalizer": "describes the cluster when a teardown fails",
-        "pytest.Function: setup runtest": "runs a search in real time in place of the test",
+        "pytest.Function: setup runtest": "runs a search in place of the test",
         "pytest.Item: _id _nodeid": "names the parts of a search that is spread over workers",
         "pytest.Session: exitstatus": "fails a run whose summary could not be written",
-        "pytest.TempPathFactory: _basetemp": "gives each run of such a search its own tmp_path",
+        "pytest.TempPathFactory: _basetemp": "gives each run of a search its own tmp_path",
         "pytest.TestReport: longrepr": "shows the traceback of the run that failed",
     },
     Library("pytest-xdist", "3.8"): {"argparse.Namespace: dist": "selects the scheduler loadgroup"},
