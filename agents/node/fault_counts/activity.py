@@ -34,7 +34,8 @@ class Activity:
                 outgoing = _stream(each.local.port, each.remote.port)
                 self._positions.setdefault(incoming, []).append(each.rcv.next)
                 self._positions.setdefault(outgoing, []).append(each.snd.nxt)
-                if each.is_retrying or each.snd.last > each.snd.nxt:
+                has_unsent_data = each.snd.last - each.snd.fin_queued > each.snd.nxt
+                if has_unsent_data or each.is_retrying:
                     stalled.add(outgoing)
         # Their data may have been lost, or more of it waits for an ACK.
         for stream in stalled:

@@ -186,7 +186,7 @@ class FaultMeter:
         flows = FlowLog(fault, self.ownership, self._targets)
         tally = Tally(fault, now, self.ownership, flows, Activity(self._kernel))
         if fault.impairment == Impairment():  # a watch
-            tally.idle_pods = idle_pods(self._kernel.root, self.ownership)
+            tally.idle_pods = idle_pods(self._kernel.root, self.ownership, with_probes=True)
         return tally
 
     def report(self) -> NodeTallies:
@@ -196,6 +196,11 @@ class FaultMeter:
         for name in kernel.netns_names():
             for packet in kernel.netns(name).neigh.waiting_packets():
                 self._strand(packet, tallies)
+        if any(each.idle_pods for each in tallies):
+            # A request may have been on its way when a watch began.
+            idle = idle_pods(root, self.ownership, with_probes=False)
+            for tally in tallies:
+                tally.idle_pods = {key: has for key, has in tally.idle_pods.items() if key in idle}
         own = (*root.addrs(), *root.addrs(version=6))
         # IPVS puts the addresses of all Services on a dummy device.
         unique = (each for each in own if root.device(each.dev).kind != "dummy")

@@ -61,8 +61,8 @@ class FaultTally(TypedDict):
     largest_sent: int
     # How often each incident was expected to occur.
     incidents: dict[str, float]
-    # Only for a watch: the pods that were waiting for requests when it began, each with whether it
-    # had a connection.
+    # Only for a watch: the pods that were waiting for requests when it began, and still are, each
+    # with whether it had a connection.
     idle_pods: dict[str, bool]
 
 

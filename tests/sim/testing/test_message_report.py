@@ -185,11 +185,11 @@ async def udp_server() -> None:
 def test_freezes_crashes_datagrams_and_lookups() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         orders: asyncio.Queue[bytes] = asyncio.Queue()
+        sink: asyncio.Future[str] = asyncio.Future()
 
         async def udp_client() -> None:
-            sink = (await cluster.get("pod/sink"))["status"]["podIP"]
             transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-                asyncio.DatagramProtocol, remote_addr=(sink, 9000)
+                asyncio.DatagramProtocol, remote_addr=(await sink, 9000)
             )
             while True:
                 transport.sendto(await orders.get())
@@ -204,6 +204,7 @@ def test_freezes_crashes_datagrams_and_lookups() -> None:
             cluster.serve(udp_client, name="source", node="node-0"),
             cluster.session(pod="a", node="node-0", timeout=aiohttp.ClientTimeout(1)) as a,
         ):
+            sink.set_result((await cluster.get("pod/sink"))["status"]["podIP"])
             await a.put("http://store/owner", data="1")
             async with cluster.hang("store"):
                 with pytest.raises(TimeoutError):

@@ -91,6 +91,20 @@ def test_a_fault_beside_the_traffic_fails() -> None:
     run(test)
 
 
+def test_a_retransmission_is_an_effect_only_if_its_data_has_not_arrived() -> None:
+    async def test(cluster: podwire.Cluster, http: aiohttp.ClientSession) -> None:
+        with missing("sent nothing"):
+            async with cluster.cut("client", "bank"):
+                await asyncio.sleep(1)
+        await asyncio.sleep(5)  # the server gets its ACK
+        async with cluster.cut("node-0", "node-1"):
+            assert not await fetch(http)
+        async with cluster.cut("node-0", "node-1"):  # that request is still being repeated
+            await asyncio.sleep(10)
+
+    run(test)
+
+
 def test_a_fault_in_the_way_of_the_traffic_passes() -> None:
     async def test(cluster: podwire.Cluster, http: aiohttp.ClientSession) -> None:
         async with cluster.crash("dns"):
@@ -130,6 +144,12 @@ def test_a_freeze_that_holds_up_work_passes_without_a_packet() -> None:
         async with cluster.hang("bank"):
             await asyncio.sleep(0.5)
         assert await pending
+        async with cluster.impair("client", "bank", delay=0.5):
+            pending = asyncio.create_task(fetch(http))
+            await asyncio.sleep(0.1)
+            async with cluster.hang("bank"):  # the request is on its way
+                await asyncio.sleep(1)
+            assert await pending
         async with cluster.hang("spare"):
             with contextlib.suppress(podwire.PodwireError):
                 await cluster.exec("spare", "true")
