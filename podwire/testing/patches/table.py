@@ -228,6 +228,7 @@ ADDED_IN: Final = {
     "aiodns.DNSResolver: query_dns": 4,
     "kubernetes.client.Configuration: get_default": 37,
     "kubernetes_asyncio.client.Configuration: get_default": 37,
+    "redis.connection.AbstractConnection: connect": 5,
 }
 # The first version of Python that has a target.
 ADDED_IN_PYTHON: Final = {
