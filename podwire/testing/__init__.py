@@ -8,5 +8,5 @@ tools/import-cycles.toml lists the layers.
 - ``instances`` tracks each run of a served program, and ``patches`` lists all that is replaced in
   Python and in libraries.
 - ``report`` and ``messages`` explain a failed test, and ``history`` finds lost writes.
-- ``attached`` and ``shared_cleanup`` leave a cluster as a test has found it.
+- ``attached`` and ``shared_cleanup`` leave a cluster as a test has found it, with ``cleanup``.
 """

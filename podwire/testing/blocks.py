@@ -96,10 +96,6 @@ class Block(AbstractAsyncContextManager[T]):
         return is_handled
 
     @property
-    def _hint(self) -> str:
-        return f"use 'async with cluster.{self._name}(…):'"
-
-    @property
     def problem(self) -> str:
         """The message for a block that is never entered."""
         return never_entered(f"cluster.{self._name}(…)", "async with")
@@ -117,7 +113,7 @@ class Block(AbstractAsyncContextManager[T]):
 
         def _reject(self) -> NoReturn:
             mark_used(self)
-            raise TypeError(self._hint)
+            raise TypeError(f"use 'async with cluster.{self._name}(…):'")
 
 
 class SyncBlock(AbstractContextManager[T]):
@@ -166,15 +162,6 @@ def fault(
         return created
 
     return made
-
-
-def reject_plain_with(what: str) -> Any:
-    """An ``__enter__`` for classes that only ``async with`` takes."""
-
-    def reject(_: object, *__: object) -> NoReturn:
-        raise TypeError(what)
-
-    return reject
 
 
 def check_switches(**switches: object) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from podwire.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.base.cpython.collector import COLLECTOR
@@ -12,7 +12,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.user_warnings import issue_warning
 from podwire.emulator.host.server_programs import untested_warning
 from podwire.testing.backends.processes import Processes, RealTime, run_blocking
-from podwire.testing.blocks import reject_plain_with
 from podwire.testing.connection import Connection
 from podwire.testing.event_loop import running_loop
 from podwire.testing.given_file import GivenFile
@@ -118,9 +117,9 @@ class ClusterLifecycle:
         reject_unused(self._journal, exc[1])
 
     if not TYPE_CHECKING:
-        __enter__ = reject_plain_with(
-            "use 'async with podwire.Cluster(…)', or 'with podwire.SyncCluster(…)'"
-        )
+
+        def __enter__(self) -> NoReturn:
+            raise TypeError("use 'async with podwire.Cluster(…)', or 'with podwire.SyncCluster(…)'")
 
         def __exit__(self, *_: object) -> None:
             """Python asks for it before it calls ``__enter__``."""

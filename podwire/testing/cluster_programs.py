@@ -367,7 +367,7 @@ class ClusterPrograms(ClusterObjects):
                     f"pod={name!r} is the name of a node, but would create a pod that can run on "
                     f"any node; pass node={name!r} instead"
                 )
-            new = self._pod(name, namespace, {LABEL: name}, node or self._chaos.spared_node)
+            new = self._pod(name, namespace, node or self._chaos.spared_node)
             try:
                 await stack.enter_async_context(new)
             except ApiError as error:
@@ -474,17 +474,14 @@ class ClusterPrograms(ClusterObjects):
             return None
 
     @contextlib.asynccontextmanager
-    async def _pod(
-        self, name: str, namespace: str, labels: dict[str, str], node: str
-    ) -> AsyncGenerator[Object]:
+    async def _pod(self, name: str, namespace: str, node: str) -> AsyncGenerator[None]:
         """A running pod for a program of this process, which can resolve names."""
         node = await self._prepare_pod(node)
         async with advised(self._api, namespace):
-            await self._api.client.create(PODS, program_pod(name, namespace, labels, node))
+            await self._api.client.create(PODS, program_pod(name, namespace, {LABEL: name}, node))
         try:
-            found = await self.wait(f"pod/{name}", namespace=namespace)
-            assert found is not None
-            yield found
+            await self.wait(f"pod/{name}", namespace=namespace)
+            yield
         finally:
             await self._remove(PODS, namespace, name)
 

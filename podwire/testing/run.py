@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.private_loop import run_on_private_loop
-from podwire.testing.real_date_warning import watch_date_today
+from podwire.testing.real_date_check import watch_date_today
 from podwire.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:

@@ -103,9 +103,9 @@ class Machines(ABC):
     async def injector(self, api: RestClient) -> Injector:
         """Return the fault injector, for the cluster as it is now."""
 
+    @abstractmethod
     def operator(self) -> Operator:
         """Return the access with which nodes are added and removed."""
-        raise UsageError("the nodes of this cluster are fixed")
 
     @abstractmethod
     def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:

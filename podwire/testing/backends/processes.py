@@ -160,21 +160,13 @@ def _status_in(output: str) -> ClusterStatus:
 class Processes(RealTime):
     """The processes of ``podwire up``."""
 
-    def __init__(
-        self,
-        name: str,
-        options: Sequence[str],
-        *,
-        disposable: bool = True,
-        inline: str | None = None,
-    ) -> None:
-        """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync.
+    def __init__(self, name: str, options: Sequence[str], *, inline: str | None = None) -> None:
+        """``options`` are those of ``podwire up``.  The cluster is fresh, so its etcd skips fsync.
 
         ``inline`` is the text of a cluster file that has no path.
         """
         super().__init__(name)
-        fresh = ("--fresh",) if disposable else ()
-        self._options = ("--name", name, "--detach", *fresh, "--only-new", *options)
+        self._options = ("--name", name, "--detach", "--fresh", "--only-new", *options)
         self._inline = inline
         # Holds the temporary file with that text until the start has ended.
         self._files = contextlib.ExitStack()

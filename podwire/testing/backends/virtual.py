@@ -274,7 +274,6 @@ class _ContainerServer:
     def __init__(self, server: Any, container: Container) -> None:
         self.address = server.address
         self.set_options, self.count_accepted = server.set_options, server.count_accepted
-        self._server = server
         self._living = container.spawn(asyncio.Event().wait(), "server")
         self._living.add_done_callback(lambda _: server.close())
 

@@ -12,6 +12,7 @@ from podwire.emulator.base.installation import EMULATOR, IMPORT_ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from types import TracebackType
 
 # Of one program: its warnings, and its failures of each type.  A repetition counts once.
 MAX_ERRORS: Final = 20
@@ -90,6 +91,13 @@ def is_installed(filename: str) -> bool:
 def is_users(filename: str) -> bool:
     """Return whether a source file belongs to the code under test."""
     return not (is_installed(filename) or filename.startswith((*LIBRARIES, "<")))
+
+
+def skip_to_users_code(entry: TracebackType | None) -> TracebackType | None:
+    """Return a traceback from its first frame in the code under test, if it has one."""
+    while entry is not None and not is_users(entry.tb_frame.f_code.co_filename):
+        entry = entry.tb_next
+    return entry
 
 
 def failure_of(error: BaseException) -> str:

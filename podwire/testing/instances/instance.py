@@ -83,7 +83,7 @@ class Instance:
     )
     # Hears of each port of the host on which its native code is about to listen, with the library's
     # name; any thread may call it.
-    allows_native_server: Callable[[str, int], None] = field(
+    on_native_server: Callable[[str, int], None] = field(
         default=lambda library, port: None, repr=False, kw_only=True
     )
     # The programs of the host that it may start.

@@ -1,5 +1,5 @@
 """The only way in which Podwire changes the interpreter or a library for a user's tests.
 
 ``table`` lists each target with its reason and tested versions.  ``installer`` replaces only those
-targets, and warns of one that is missing.  The hooks are next to the features that need them.
+targets, and raises if one is missing.  The hooks are next to the features that need them.
 """

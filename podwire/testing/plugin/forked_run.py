@@ -18,7 +18,7 @@ import pytest
 from _pytest.runner import CallInfo  # pytest 6 does not export it
 
 from podwire.emulator.base.user_warnings import PodwireWarning
-from podwire.testing.instances.errors import failure_of, is_users
+from podwire.testing.instances.errors import failure_of, skip_to_users_code
 from podwire.testing.labels import TABLES
 from podwire.testing.patches.installer import assign
 from podwire.testing.plugin.failure_report import XPASS, has_passed_unexpectedly
@@ -162,9 +162,10 @@ class ForkedRun:
         )
         if (finding := self._failure or self._expected_failure) is not None:
             error = finding.error or pytest.fail.Exception(finding.report.longreprtext)
+            entry = skip_to_users_code(error.__traceback__)  # without the frames of pytest
             return outcome._replace(
                 failure=failure_of(error),
-                traceback=_traceback_of(error),
+                traceback="".join(traceback.format_exception(type(error), error, entry)),
                 error=Failure.of(error),
                 xfail_reason=None if self._failure else finding.report.wasxfail,
             )
@@ -175,14 +176,6 @@ class ForkedRun:
             reason = report.longrepr.removeprefix(XPASS) if report.failed else report.wasxfail
             return outcome._replace(xfail_reason=reason, is_xfail_strict=report.failed)
         return outcome
-
-
-def _traceback_of(error: BaseException) -> str:
-    """Format an exception without the frames of pytest that lead to the user's code."""
-    entry = error.__traceback__
-    while entry is not None and not is_users(entry.tb_frame.f_code.co_filename):
-        entry = entry.tb_next
-    return "".join(traceback.format_exception(type(error), error, entry))
 
 
 def _use_base_directory(config: pytest.Config, directory: Path) -> None:

@@ -22,7 +22,7 @@ from podwire.testing.plugin.marker import WHERE
 from podwire.testing.plugin.reporter import Reporter
 from podwire.testing.plugin.single_run import run_single
 from podwire.testing.plugin.state import requests_fixture, run_state, state_of
-from podwire.testing.real_date_warning import watch_date_today
+from podwire.testing.real_date_check import watch_date_today
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.search.runs import ending_within
 from podwire.testing.serving.files import bound_methods

@@ -7,25 +7,21 @@ import functools
 import logging
 import time
 from collections import deque
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire import features
 from podwire.cluster.client.status import machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import NAMESPACES
+from podwire.testing.backends.processes import run_blocking
 from podwire.testing.journal import MAX_LOG_LINES, Journal, cluster_time
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
-
     from podwire.testing.cluster import Cluster
     from podwire.testing.report import builder, observation
 else:
     builder = features.deferred("testing.report.builder")
     observation = features.deferred("testing.report.observation")
-
-T = TypeVar("T")
 
 CAPTURES: Final = "packet captures for Wireshark and tcpdump"
 
@@ -92,16 +88,10 @@ async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
 
 def describe(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
     """Return ``sections`` of a cluster in real time, from synchronous code."""
-    return _run_in_thread(sections(cluster, logs=logs))
+    return run_blocking(sections(cluster, logs=logs))
 
 
 def mark_start(cluster: Cluster, *, shared: bool) -> None:
     """Call ``begin`` for a cluster in real time, from synchronous code."""
     features.load("reports")  # later, the import would pause the served code
-    _run_in_thread(begin(cluster, shared=shared))
-
-
-def _run_in_thread(work: Coroutine[object, None, T]) -> T:
-    """Run a coroutine without replacing the event loop of this thread, which plugins may own."""
-    with ThreadPoolExecutor(1) as pool:
-        return pool.submit(asyncio.run, work).result()
+    run_blocking(begin(cluster, shared=shared))

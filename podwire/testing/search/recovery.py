@@ -89,7 +89,6 @@ class Recovery:
     async def begin(self) -> None:
         """Record which pods are ready, before the first fault."""
         self._cluster._disrupted.clear()
-        self._unready_workloads = set()
         pods = await self._list_pods()
         for pod in pods:
             if not (has_ended(pod) or is_deleting(pod) or is_ready(pod)):

@@ -245,7 +245,7 @@ class Workers(Generic[J, R]):
     def _start(self) -> Connection:
         """Fork a worker, and return the pipe to it."""
         ours, theirs = Pipe()
-        pid = _fork()
+        pid = fork_quietly()
         if pid == 0:
             # A worker notices the parent's death by EOF, so only the parent may keep these ends.
             for connection in (ours, *self._pids):
@@ -291,7 +291,8 @@ class Workers(Generic[J, R]):
         worker.close()
 
 
-def _fork() -> int:
+def fork_quietly() -> int:
+    """Call ``os.fork`` without its warning."""
     with warnings.catch_warnings():
         # About threads, such as those of pytest-xdist; the child does not use them.
         warnings.simplefilter("ignore", DeprecationWarning)
@@ -361,7 +362,7 @@ class _Worker(Generic[J, R]):
             gc.freeze()  # a collection would copy every page
             while True:
                 reader, self._result = Pipe(duplex=False)
-                pid = _fork()
+                pid = fork_quietly()
                 if pid == 0:
                     return self._job
                 self._result.close()

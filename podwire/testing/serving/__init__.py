@@ -3,7 +3,8 @@
 For ``Cluster.serve``, a ``replica`` starts one of the ``programs`` as a ``process`` whenever its
 container starts.  ``network``, ``threads``, ``signals`` and ``in_cluster`` keep that code in its
 pod.  ``crash`` disposes of it when it is killed, and ``teardown`` when it exits.  ``host_programs``
-implements ``Cluster.run``, and ``host_access`` ``Cluster.url``.
+implements ``Cluster.run``, and ``host_access`` ``Cluster.url``.  ``supervision`` raises the
+failures of all these programs in the test.
 
 Served code runs in the test's process.  A context variable names its ``Instance``, one run of a
 container, which has separate thread pools, signal handlers, variables and in-cluster configuration.

@@ -107,7 +107,7 @@ class Process:
         self.is_asked_to_stop = False
         self._stopping = asyncio.Event()
         instance.exit = self._exit
-        instance.allows_native_server = self._allows_native_server
+        instance.on_native_server = self._on_native_server
         instance.network = _WatchedNetwork(instance.network, self._on_listen)
 
     async def start(self) -> None:
@@ -164,7 +164,7 @@ class Process:
         if is_reachable and not self._is_application:
             self._stop_waiting()
 
-    def _allows_native_server(self, library: str, port: int) -> None:
+    def _on_native_server(self, library: str, port: int) -> None:
         """Fail the startup if native code takes the awaited port; any thread may call this."""
         if port != self._port or self._is_application or self._ready.done():
             return

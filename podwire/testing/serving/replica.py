@@ -17,6 +17,7 @@ from podwire.emulator.net.sim.loop import SimLoop
 from podwire.testing.instances.freezer import can_hold
 from podwire.testing.instances.instance import Instance, State, outside_pods
 from podwire.testing.instances.ownership import OlderObjects
+from podwire.testing.known_exits import EXIT_KILLED
 from podwire.testing.serving import signals
 from podwire.testing.serving.failures import explain_failed_start
 from podwire.testing.serving.network.native_code import wait_for_background_threads
@@ -54,7 +55,6 @@ EXIT_NOTICED_S: Final = 0.5
 # A container outlives its program by at most this long, while the node reads the last data.
 FLUSH_TIMEOUT_S: Final = 5.0
 EXIT_FAILED: Final = 1
-EXIT_KILLED: Final = 137
 
 
 class Replica:

@@ -22,7 +22,7 @@ from podwire.testing.instances.errors import (
     causes_of,
     failure_of,
     is_assertion_type,
-    is_users,
+    skip_to_users_code,
 )
 from podwire.testing.instances.verdict import Exits, count_failed_since, judge_exits
 from podwire.testing.known_exits import KnownExits
@@ -347,10 +347,7 @@ def _in_place_of(original: BaseException | None, text: str) -> AssertionError:
     if original is not None:
         context = None if original.__suppress_context__ else original.__context__
         error.__cause__ = original.__cause__ or context
-        entry = original.__traceback__
-        while entry is not None and not is_users(entry.tb_frame.f_code.co_filename):
-            entry = entry.tb_next
-        error.__traceback__ = entry or original.__traceback__
+        error.__traceback__ = skip_to_users_code(original.__traceback__) or original.__traceback__
     return error
 
 

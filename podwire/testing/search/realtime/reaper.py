@@ -20,7 +20,6 @@ import os
 import signal
 import sys
 import traceback
-import warnings
 from multiprocessing.connection import Connection, Pipe, wait
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
@@ -39,7 +38,7 @@ from podwire.testing.search.core.concurrency import Usage
 from podwire.testing.search.realtime import process_tree
 from podwire.testing.search.realtime.meter import Meter
 from podwire.testing.search.realtime.shared_memory import SharedMemory
-from podwire.testing.search.workers import Died
+from podwire.testing.search.workers import Died, fork_quietly
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -96,7 +95,7 @@ def start_reaper(
     # A KeyboardInterrupt in the new process would make it continue as a second pytest.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     try:
-        if (pid := _fork()) == 0:
+        if (pid := fork_quietly()) == 0:
             try:
                 os.setsid()
                 # A reaper notices pytest's death by EOF, so only pytest may keep these ends.
@@ -117,13 +116,6 @@ def _report(parent: Connection, run: Run, execute: Callable[[Run, Sandbox], None
     except Exception:
         finished = Finished(Died(f"it could not be run:\n{traceback.format_exc()}"), Usage())
     parent.send(finished)
-
-
-def _fork() -> int:
-    with warnings.catch_warnings():
-        # About threads, such as those of pytest-xdist; the child does not use them.
-        warnings.simplefilter("ignore", DeprecationWarning)
-        return os.fork()
 
 
 class _Reaper:
@@ -152,7 +144,7 @@ class _Reaper:
         try:
             _redirect_output(folder)
             reader, writer = Pipe(duplex=False)
-            runner = _fork()
+            runner = fork_quietly()
             if runner == 0:
                 self._parent.close()
                 reader.close()

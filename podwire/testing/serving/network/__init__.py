@@ -2,5 +2,6 @@
 
 ``hooks`` patches the event loop, the socket module and some ``libraries``.  asyncio's sockets
 become ``transports`` in the pod, and a ``socket_pair`` joins each of the ``plain_sockets`` to one.
-``guard`` and ``native_code`` report what would still reach the host, from Python and from C.
+``guard`` and ``native_code`` reject what would still reach the host, from Python and from C.
+``processes`` rejects child processes, and ``entrances`` the test's own addresses.
 """

@@ -108,7 +108,7 @@ def _remember_attempt(attempt: tuple[int, Call], *, is_for_pod: bool) -> None:
 
 def _report(instance: Instance, call: Call, what: str) -> None:
     if call.opens_server and call.port is not None:
-        instance.allows_native_server(Path(call.library).name, call.port)
+        instance.on_native_server(Path(call.library).name, call.port)
     if is_first_report(instance, what):
         context = contextvars.Context()
         context.run(CURRENT.set, instance)
