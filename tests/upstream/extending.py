@@ -155,7 +155,7 @@ async def _check_faults(cluster: Cluster, pod: str, namespace: str, probe: Probe
     await cluster.until(responds, timeout=DEADLINE_S)
 
     async def is_blocked() -> bool:
-        await cluster.reset(pod, namespace=namespace)
+        await cluster.reset(pod, namespace=namespace, may_miss=True)  # none may be open
         # The first request may still fail on the connection that was reset.
         return not await responds() and not await responds()
 

@@ -112,7 +112,7 @@ async def scenario(size: int, group: int) -> None:
             direct = {node: await next_hop(cluster, node, targets[node]) for node in targets}
         with step("idle"):
             await asyncio.sleep(IDLE_S)
-        await stack.enter_async_context(cluster.poweroff(victim))
+        await stack.enter_async_context(cluster.poweroff(victim, may_miss=True))
         with step(f"death, until all {len(survivors)} other nodes know"):
             await until_death_is_known(cluster, victim, survivors)
         await stack.enter_async_context(cluster.cut(",".join(near), ",".join(far)))

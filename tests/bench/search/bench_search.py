@@ -28,7 +28,9 @@ RELEASE: Final = "db2d9a8f"
 DEFAULT_RUNS: Final = 30
 FEW: Final = 2
 RANDOM: Final = "chaos()"
-WRITTEN: Final = "schedule(SCHEDULE)"
+# The client's pooled connections need no DNS.  The earlier release accepts every miss.
+WRITTEN: Final = "schedule(SCHEDULE, may_miss=True)"
+WRITTEN_IN_RELEASE: Final = "schedule(SCHEDULE)"
 TEST: Final = """
 import asyncio, contextlib
 import aiohttp, pytest
@@ -98,9 +100,9 @@ def main() -> None:
     with tree() as ours, tree(RELEASE) as release:
         # These sessions write the bytecode.
         session_s(ours, 1, RANDOM, explores=True)
-        session_s(release, 1, WRITTEN, explores=False)
+        session_s(release, 1, WRITTEN_IN_RELEASE, explores=False)
         random_s = run_s(ours, runs, RANDOM, explores=True)
-        release_s = run_s(release, runs, WRITTEN, explores=False)
+        release_s = run_s(release, runs, WRITTEN_IN_RELEASE, explores=False)
         written_s = run_s(ours, runs, WRITTEN, explores=True)
     for name, cost_s in (
         (f"{RELEASE} with a hand-written schedule", release_s),

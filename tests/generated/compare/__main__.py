@@ -104,7 +104,7 @@ async def pinged(path: str, graph: Graph, options: argparse.Namespace, begin_at:
     async with cluster:
         addresses = {node: await start_pod(cluster, node) for node in cluster.nodes}
         await asyncio.sleep(begin_at - asyncio.get_running_loop().time())
-        async with cluster.schedule(faults_of(graph, options)):
+        async with cluster.schedule(faults_of(graph, options), may_miss=True):
             # Each ping is in the middle of the interval that it represents.
             await asyncio.sleep(PING_EVERY_S / 2)
             pairs = itertools.combinations(cluster.nodes, 2)

@@ -149,7 +149,7 @@ class Terminal:
         if subcommand == "calicoctl":
             return await self._exec(self._console, "calicoctl", *words)
         if subcommand in ("crash", "hang"):
-            block = getattr(self._cluster, subcommand)(*words)
+            block = getattr(self._cluster, subcommand)(*words, may_miss=True)
             self._blocks.append(block)
             await block.__aenter__()
         elif subcommand == "heal":

@@ -85,13 +85,13 @@ class Operations:
     async def flap(self, near: str, far: str, *, seconds: float, period_s: float) -> None:
         """Cut a link for the first half of each period."""
         for _ in range(round(seconds / period_s)):
-            async with self._cluster.cut(near, far):
+            async with self._cluster.cut(near, far, may_miss=True):
                 await asyncio.sleep(period_s / 2)
             await asyncio.sleep(period_s / 2)
 
     async def outage(self, node: str, *, seconds: float, how: str, deletes_node: bool) -> None:
         """Take a node away, and end its flannel lease as etcd would after 24 hours."""
-        async with getattr(self._cluster, how)(node):
+        async with getattr(self._cluster, how)(node, may_miss=True):
             await persistently(self._reader.expire_leases, node)
             if deletes_node:
                 await persistently(self._api.delete, NODES, "", node)
@@ -110,7 +110,7 @@ class Operations:
             for each in nodes.split(","):
                 await self.fill(each, seconds=0, pods=pods, end="keep")
 
-        async with self._cluster.cut(side, rest):
+        async with self._cluster.cut(side, rest, may_miss=True):
             await fill_each(rest)
             await self.outage(node, seconds=away_s, how="poweroff", deletes_node=True)
             await fill_each(side)

@@ -8,7 +8,6 @@ import json
 import logging
 import tempfile
 import traceback
-import warnings
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -182,9 +181,7 @@ class Soak:
 @contextlib.asynccontextmanager
 async def started(network: str, seed: int, result: Result) -> AsyncIterator[Soak]:
     """Start the cluster of a seed."""
-    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file, warnings.catch_warnings():
-        # For example, an incident warns if it cannot affect this network.
-        warnings.simplefilter("ignore", RuntimeWarning)
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
         json.dump(cluster_file(network, seed), file)
         file.flush()
         async with podwire.Cluster(file.name, name="soak", dns=False, time="virtual") as cluster:

@@ -106,7 +106,8 @@ class _Pods:
         async with contextlib.AsyncExitStack() as crashes, contextlib.AsyncExitStack() as cut:
             for number, (step, expected) in enumerate(zip(program.steps, outcome, strict=True)):
                 if step.operation == "cut":
-                    await cut.enter_async_context(cluster.cut(*(f"pod/{p}" for p in pods.values())))
+                    sides = (f"pod/{pod}" for pod in pods.values())
+                    await cut.enter_async_context(cluster.cut(*sides, may_miss=True))
                 elif step.operation == "heal":
                     await cut.aclose()
                 elif step.operation == "crash":

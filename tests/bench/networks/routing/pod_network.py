@@ -59,7 +59,7 @@ class PodNetwork:
 
     def crash(self, node: int) -> contextlib.AbstractAsyncContextManager[None]:
         """Kill a node for the duration of a block."""
-        return self._cluster.crash(self._name(node))
+        return self._cluster.crash(self._name(node), may_miss=True)
 
     async def heal(self) -> None:
         """Repair all links."""

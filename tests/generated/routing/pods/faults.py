@@ -42,9 +42,11 @@ class Faults:
         self._now = now
         self._cluster = cluster
         self._addresses = addresses
-        # Many links carry no packets of pods.
+        # Many links and nodes carry no packets of pods.
         self._impair = partial(cluster.impair, one_way=True, may_miss=True)
         self._cut = partial(cluster.cut, one_way=True, may_miss=True)
+        self._poweroff = partial(cluster.poweroff, may_miss=True)
+        self._slow = partial(cluster.slow, may_miss=True)
         self._active: dict[tuple[object, ...], AbstractAsyncContextManager[None]] = {}
 
     async def apply(self, graph: Graph) -> None:
@@ -76,9 +78,9 @@ class Faults:
                 rule = f"PREROUTING -t raw -p {IP_IN_IP} -s {self._addresses[source]}"
                 yield ("tunnel", source, node), partial(self._dropping, node, rule)
         for node in sorted(graph.dead):
-            yield ("death", node), partial(self._cluster.poweroff, name_of(node))
+            yield ("death", node), partial(self._poweroff, name_of(node))
         for node, pause_s in graph.pauses_s.items():
-            yield ("slow", node, pause_s), partial(self._cluster.slow, name_of(node), delay=pause_s)
+            yield ("slow", node, pause_s), partial(self._slow, name_of(node), delay=pause_s)
 
     @contextlib.asynccontextmanager
     async def _dropping(self, node: int, rule: str) -> AsyncIterator[None]:
