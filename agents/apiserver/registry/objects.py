@@ -109,6 +109,18 @@ class Objects(Lister):
             before = None if old is None else as_recorded(resource, old)
             await self.runs.written(run, resource.plural, before, as_recorded(resource, new))
 
+    async def _check_run(
+        self,
+        request: RequestInfo | Call | None,
+        resource: ResourceType,
+        old: Object | None,
+        new: Object,
+    ) -> None:
+        """Reject the write of a run if controllers may then delete somebody else's object."""
+        if request is not None and (run := run_of(request.user.groups)):
+            before = None if old is None else as_recorded(resource, old)
+            await self.runs.check_write(run, before, as_recorded(resource, new), self._in_namespace)
+
     async def _in_namespace(self, namespace: str) -> list[Object]:
         """Return the objects in a namespace, or all for "", except events."""
         await self.cache.fresh()
@@ -192,6 +204,7 @@ class Objects(Lister):
         await self.workers.run_if_large(size, admit)
         if control is not None:
             obj = await control.create(request(), is_changed=is_changed)
+        await self._check_run(request_info, resource, None, obj)
         if not dry_run:
             await hooks.before_create(obj, namespace)
         if request_info is not None and request_info.actor:
@@ -319,6 +332,7 @@ class Objects(Lister):
             if new is None:
                 await self._record(recorded, resource, old, old)  # a run now relies on it
                 return old
+            await self._check_run(request_info or call, resource, old, new)
             if finished(resource, new) and not finished(resource, old):
                 if dry_run or await self.writer.remove(resource, namespace, old):
                     return new

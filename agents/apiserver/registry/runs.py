@@ -1,4 +1,4 @@
-"""Records the writes of attached tests, and rejects their deletions of other users' objects.
+"""Records the writes of attached tests, and rejects those that may delete other users' objects.
 
 The records are in etcd, like the objects whose earlier values they have, so they survive the test
 and the control plane.  A run has at most one for each object, until its cleanup removes them.
@@ -18,7 +18,15 @@ from podwire.emulator.kube.apimachinery.objects import (
     parse_json,
 )
 from podwire.emulator.kube.apimachinery.status import StatusError, unavailable
-from podwire.emulator.kube.changes.ownership import foreign_loss, is_replaceable, label_of
+from podwire.emulator.kube.changes.ownership import (
+    adoptions,
+    foreign_loss,
+    has_new_owners,
+    is_named_after,
+    is_replaceable,
+    label_of,
+    may_cause_adoption,
+)
 from podwire.emulator.kube.changes.runs import Record, process_of
 from podwire.emulator.kube.client.meta import is_deleting, uid_of
 from podwire.emulator.kube.client.resource import Resource
@@ -93,18 +101,42 @@ class Runs:
         created = [each.uid for each in records if each.is_created]
         if lost := foreign_loss(obj, objects, created, orphans=orphans):
             effect = "" if lost is obj else f"deleting {label_of(obj)} would delete it too; "
-            raise StatusError(
-                403,
-                "Forbidden",
-                f"{label_of(lost)} was not created by this attached run, which deletes only its "
-                f"own objects; {effect}use another name, or delete it with 'podwire kubectl'",
-            )
+            raise _forbidden(lost, f"{effect}use another name, or delete it with 'podwire kubectl'")
         # A long run must not collect records.  A workload's record still leads to its pods.
         if not dig(obj, "spec", "template"):
             existing, collection = {*map(uid_of, objects)}, _collection_of(plural, obj)
             for each in records:
                 if each.collection == collection and each.uid not in existing:
                     await self.forget(each.run, each.uid)
+
+    async def check_write(
+        self, run: str, old: Object | None, new: Object, read: ReadObjects
+    ) -> None:
+        """Raise StatusError 403 if an object that the run may not delete would get a new owner.
+
+        The garbage collector deletes it after that owner, and a workload if it is surplus.
+        """
+        is_reowned = old is not None and has_new_owners(old, new) and not is_replaceable(old)
+        if not (is_reowned or may_cause_adoption(old, new)):
+            return
+        records = [each for each in await self.records(f"{process_of(run)}-") if each.is_created]
+        created, objects = [each.uid for each in records], await read(namespace_of(new))
+        if is_reowned and (lost := foreign_loss(new, objects, created, orphans=False)):
+            effect = f"the garbage collector may delete it if {label_of(new)} gets other owners"
+            raise _forbidden(lost, f"{effect}; leave its ownerReferences unchanged")
+        for workload, orphan in adoptions(old, new, objects):
+            # A workload may take back what it has released, or what the run's predecessor has left.
+            is_known = workload is not new or any(x.name == name_of(new) for x in records)
+            if is_known and is_named_after(orphan, name_of(workload)):
+                continue
+            if lost := foreign_loss(orphan, objects, created, orphans=False):
+                effect = f"{label_of(workload)} would adopt {label_of(orphan)}, and may delete it"
+                raise _forbidden(lost, f"{effect}; use other labels or another namespace")
+
+
+def _forbidden(lost: Object, details: str) -> StatusError:
+    rule = "was not created by this attached run, which deletes only its own objects"
+    return StatusError(403, "Forbidden", f"{label_of(lost)} {rule}; {details}")
 
 
 def _key(run: str, uid: str) -> bytes:

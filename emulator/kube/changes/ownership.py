@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.kube.apimachinery.labels import from_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.changes.runs import LAST_APPLIED, marks_of
 from podwire.emulator.kube.client.meta import (
@@ -20,13 +21,16 @@ from podwire.emulator.kube.client.meta import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Iterator
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
 CLAIM: Final = "PersistentVolumeClaim"
 CONTAINERS: Final = ("Namespace", "CustomResourceDefinition")
 _WORKLOADS: Final = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
+# The kind that each built-in controller adopts, if an object of it has no controller.
+_ADOPTED: Final = {**dict.fromkeys(_WORKLOADS, "Pod"), "Deployment": "ReplicaSet"}
+_WORKLOAD_GROUPS: Final = ("", "apps", "batch", "extensions")
 # So many characters of a workload's name are also in the longest names of its pods.
 _UNABRIDGED: Final = 40
 # Controllers create these in each namespace, by kind and name.
@@ -72,12 +76,18 @@ def _is_generated(obj: Object) -> bool:
     if (controller := controller_of(obj)) is None:
         return False
     if obj["kind"] == "Pod" and controller["kind"] in _WORKLOADS:
-        stem = f"{controller['name']}-"[:_UNABRIDGED]
-        return str(obj["metadata"].get("generateName", "")).startswith(stem)
+        return is_named_after(obj, controller["name"])
     if obj["kind"] == "ReplicaSet" and controller["kind"] == "Deployment":
         return "pod-template-hash" in labels_of(obj)
     # A revision has a copy of its workload's annotations.
     return obj["kind"] == "ControllerRevision" or not _is_written_by_hand(obj)
+
+
+def is_named_after(obj: Object, workload: str) -> bool:
+    """Return whether a pod or ReplicaSet has a name that this workload would have generated."""
+    if obj["kind"] == "ReplicaSet":
+        return name_of(obj) == f"{workload}-{labels_of(obj).get('pod-template-hash')}"
+    return str(obj["metadata"].get("generateName", "")).startswith(f"{workload}-"[:_UNABRIDGED])
 
 
 def _is_claim_of(workload: Object, claim: Object) -> bool:
@@ -134,9 +144,55 @@ def is_replaceable(obj: Object) -> bool:
     controller = controller_of(obj)
     if controller is None or controller["kind"] == "CronJob":
         return False
-    if obj.get("kind") == CLAIM:
+    if obj["kind"] == CLAIM:
         return False  # its replacement would be empty
+    if _ADOPTED.get(controller["kind"]) == obj["kind"] and not _is_generated(obj):
+        return False  # its replacement would come from another template
     return dig(obj, "status", "phase") not in ("Succeeded", "Failed")
+
+
+def has_new_owners(old: Object | None, new: Object) -> bool:
+    """Return whether an update names other owners, after which the garbage collector deletes it."""
+    before, after = (items(each, "metadata", "ownerReferences") for each in (old, new))
+    return old is not None and bool(after) and after != before
+
+
+def may_cause_adoption(old: Object | None, new: Object) -> bool:
+    """Return whether a write sets a workload's selector, or changes the labels of an orphan."""
+    if _is_workload(new) and dig(old, "spec", "selector") != dig(new, "spec", "selector"):
+        return True
+    is_orphan = new["kind"] in _ADOPTED.values() and controller_of(new) is None
+    return is_orphan and old is not None and labels_of(old) != labels_of(new)
+
+
+def adoptions(
+    old: Object | None, new: Object, objects: Iterable[Object]
+) -> Iterator[tuple[Object, Object]]:
+    """Yield each workload with the object that it adopts because of a write."""
+    for other in objects:
+        if _adopts(new, other) and not (old and _adopts(old, other)):
+            yield new, other
+        if old and _adopts(other, new) and not _adopts(other, old):
+            yield other, new
+
+
+def _is_workload(obj: Object) -> bool:
+    return obj["kind"] in _ADOPTED and obj["apiVersion"].rpartition("/")[0] in _WORKLOAD_GROUPS
+
+
+def _adopts(workload: Object, obj: Object) -> bool:
+    if not _is_workload(workload) or _ADOPTED[workload["kind"]] != obj["kind"]:
+        return False
+    if controller_of(obj) or is_deleting(obj) or is_deleting(workload):
+        return False
+    stem, _, ordinal = name_of(obj).rpartition("-")
+    if workload["kind"] == "StatefulSet" and not (stem == name_of(workload) and ordinal.isdigit()):
+        return False
+    given = dig(workload, "spec", "selector")
+    is_plain = workload["kind"] == "ReplicationController"
+    selector = from_label_selector({"matchLabels": given} if is_plain else given)
+    is_selected = selector is not None and selector.matches(labels_of(obj))
+    return is_selected and namespace_of(workload) == namespace_of(obj)
 
 
 def foreign_loss(

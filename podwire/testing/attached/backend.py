@@ -302,7 +302,7 @@ class Attached(RealTime):
 
     async def may_delete(self, api: RestClient, obj: Object) -> bool:
         """See ``Machines``."""
-        return is_replaceable(obj) or await self.owns(api, obj)
+        return is_replaceable({"kind": "Pod", **obj}) or await self.owns(api, obj)
 
     def note_setting(
         self, node: str, read: Sequence[str], words: str, restore: Sequence[str]

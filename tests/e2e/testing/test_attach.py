@@ -10,7 +10,6 @@ import os
 import re
 import signal
 import sys
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +20,6 @@ import podwire
 from podwire import ApiError, Cluster, SyncCluster, UsageError
 from podwire.cluster.client.status import fetch_status
 from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.testing.attached.leftovers import describe_leftovers
 from podwire.testing.objects import Objects
@@ -605,10 +603,9 @@ async def test_a_service_on_a_new_node_survives_a_crash_until_it_is_cancelled(us
             pass
 
 
-async def test_an_adopted_pod_of_the_user_stays(user: User) -> None:
-    pod = user.get("pod", "web")
-    labels = pod["metadata"]["labels"]
-    template = {
+async def test_the_users_pod_gets_an_owner_only_from_the_user_and_stays(user: User) -> None:
+    labels = {"adopted": "yes"}
+    template: dict[str, Any] = {
         "metadata": {"labels": labels},
         "spec": {"containers": [{"name": "web", "image": "nginx"}]},
     }
@@ -618,12 +615,26 @@ async def test_an_adopted_pod_of_the_user_stays(user: User) -> None:
         "metadata": {"name": "adopter"},
         "spec": {"replicas": 2, "selector": {"matchLabels": labels}, "template": template},
     }
-    wait_for("a later timestamp", lambda: time.time() > created_at(pod) + 1)
+    gone = {"apiVersion": "v1", "kind": "ConfigMap", "name": "gone", "uid": "1"}
+    patch = json.dumps({"metadata": {"ownerReferences": [gone]}})
     async with Cluster.attach(user.name) as cluster:
+        done = await cluster.exec("node-0", "kubectl", "patch", "pod/web", "-p", patch)
+        assert "the garbage collector may delete it" in done.stderr
+        user.kubectl("label", "pod/web", "adopted=yes")
+        with pytest.raises(ApiError, match="replicaset/adopter would adopt pod/web"):
+            await cluster.apply(replica_set)
+        user.kubectl("label", "pod/web", "adopted-")
+        # Its own pods stay pending, so the surplus pod is one of them.
+        template["spec"]["nodeSelector"] = labels
         await cluster.apply(replica_set)
-        wait_for("both pods", lambda: user.get("rs", "adopter")["status"]["replicas"] == 2)
-        assert user.get("pod", "web")["metadata"]["ownerReferences"]
+        done = await cluster.exec("node-0", "kubectl", "label", "pod/web", "adopted=yes")
+        assert "replicaset/adopter would adopt pod/web" in done.stderr
+        user.kubectl("label", "pod/web", "adopted=yes")
+        await cluster.wait("pod/web", "jsonpath={.metadata.ownerReferences[0].name}=adopter")
+        with pytest.raises(ApiError, match="pod/web was not created by this attached run"):
+            await cluster.delete("pod/web")
     assert not user.get("pod", "web")["metadata"].get("ownerReferences")
+    user.kubectl("label", "pod/web", "adopted-")
 
 
 async def test_the_pod_of_the_users_finished_job_cannot_be_deleted(user: User) -> None:

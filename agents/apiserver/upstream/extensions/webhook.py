@@ -63,7 +63,7 @@ class Webhook:
             webhooks.GROUPS_PATH: self._validate_group,
             webhooks.STORAGE_PATH: self._reject_misdirected,
             webhooks.WARNINGS_PATH: self._warn,
-            webhooks.DELETIONS_PATH: self._check_deletion,
+            webhooks.RUNS_PATH: self._check_run,
         }
 
     async def serve(self, http: web.BaseRequest) -> web.StreamResponse:
@@ -83,25 +83,27 @@ class Webhook:
         gaps = [gap.text for gap in find_gaps(group, kind, obj) if not gap.entry.by_control_plane]
         return (*self._config.not_emulated(kind, obj), *gaps, *await self._name_taken(request))
 
-    async def _check_deletion(self, request: Object) -> Sequence[str]:
-        """Keep an attached test from deleting or evicting somebody else's object."""
-        doomed = [request.get("oldObject")]
+    async def _check_run(self, request: Object) -> Sequence[str]:
+        """Keep an attached test from causing the deletion of somebody else's object."""
+        run, plural = run_of(request["userInfo"]["groups"]), request["resource"]["resource"]
+        runs, old = self._parts.objects.runs, request.get("oldObject")
+        doomed = [old]
         if request.get("subResource") == "eviction":
             pods = await self._copies.read(PODS, request["namespace"], request["name"])
             doomed = [{**pod, "apiVersion": "v1", "kind": PODS.kind} for pod in pods]
-        run, plural = run_of(request["userInfo"]["groups"]), request["resource"]["resource"]
+        elif request["operation"] != "DELETE":
+            await runs.check_write(run, old, request["object"], self._in_namespace)
+            return ()
         orphans = dig(request, "options", "propagationPolicy") == "Orphan"
         for obj in filter(None, doomed):
-            await self._parts.objects.runs.check_deletion(
-                run, plural, obj, self._in_namespace, orphans=orphans
-            )
+            await runs.check_deletion(run, plural, obj, self._in_namespace, orphans=orphans)
         return ()
 
     async def _in_namespace(self, namespace: str) -> list[Object]:
         try:
             return [obj for _, obj in await list_everything(self._client, namespace)]
         except PodwireError as error:
-            raise unavailable(f"cannot tell what the deletion would remove: {error}") from None
+            raise unavailable(f"cannot tell what the request would remove: {error}") from None
 
     async def _name_taken(self, request: Object) -> Sequence[str]:
         """Explain why the creation of the pod network's DaemonSet is about to fail."""

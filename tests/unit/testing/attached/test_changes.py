@@ -6,7 +6,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.kube.changes.ownership import foreign_loss
+from podwire.emulator.kube.changes.ownership import (
+    adoptions,
+    foreign_loss,
+    is_replaceable,
+    may_cause_adoption,
+)
 from podwire.emulator.kube.changes.runs import LAST_APPLIED, Record
 from podwire.emulator.kube.client.resource import Resource
 from podwire.testing.attached.changes import Decisions
@@ -142,3 +147,34 @@ def test_only_the_new_claims_of_a_stateful_set_go_with_it() -> None:
     db = new("StatefulSet", "db") | {"spec": {"volumeClaimTemplates": templates}}
     claims = [new("PersistentVolumeClaim", f"data-db-{at}", at=at) for at in (4, 5)]
     assert sorted(compare([db], [db, *claims])[0].added) == ["data-db-5", "db"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "orphan", "is_adopted"),
+    [
+        ("ReplicaSet", new("Pod", "mine"), True),
+        ("ReplicationController", new("Pod", "mine"), True),
+        ("DaemonSet", new("Pod", "mine"), True),
+        ("Job", new("Pod", "mine"), True),
+        ("StatefulSet", new("Pod", "db-0"), True),
+        ("StatefulSet", new("Pod", "mine"), False),
+        ("Deployment", new("ReplicaSet", "mine"), True),
+        ("Deployment", new("Pod", "mine"), False),
+        ("ReplicaSet", REPLICA, False),
+        ("Service", new("Pod", "mine"), False),
+    ],
+)
+def test_which_writes_cause_an_adoption(kind: str, orphan: Object, is_adopted: bool) -> None:
+    labels = {"app": "db"}
+    selector = labels if kind in ("ReplicationController", "Service") else {"matchLabels": labels}
+    workload = new(kind, "db") | {"spec": {"selector": selector}}
+    labeled = orphan | {"metadata": orphan["metadata"] | {"labels": labels}}
+    for old, written, other in ((None, workload, labeled), (orphan, labeled, workload)):
+        found = [*adoptions(old, written, [other])] if may_cause_adoption(old, written) else []
+        assert found == ([(workload, labeled)] if is_adopted else [])
+    assert not [*adoptions(None, workload, [orphan]), *adoptions(workload, workload, [labeled])]
+
+
+def test_an_adopted_pod_is_not_replaceable() -> None:
+    assert is_replaceable(REPLICA)
+    assert not is_replaceable(new("Pod", "adopted", REPLICAS))

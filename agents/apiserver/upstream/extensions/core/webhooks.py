@@ -22,7 +22,7 @@ METALLB_PATH: Final = "/admission/metallb"
 GROUPS_PATH: Final = "/admission/groups"
 STORAGE_PATH: Final = "/admission/storage"
 WARNINGS_PATH: Final = "/admission/warnings"
-DELETIONS_PATH: Final = "/admission/deletions"
+RUNS_PATH: Final = "/admission/runs"
 VALIDATION_TIMEOUT_S: Final = 10
 # After this long, a write proceeds without its warnings.
 WARNINGS_TIMEOUT_S: Final = 5
@@ -80,11 +80,11 @@ def configuration(
     if rules := _all_of(stored_groups):
         hooks.append(webhook("storage.podwire.dev", STORAGE_PATH, rules))
 
-    rules = [_rule("*", ["*"]) | {"operations": ["DELETE"]}, _rule("", ["pods/eviction"])]
+    writes = _rule("*", ["*"]) | {"operations": ["CREATE", "UPDATE", "DELETE"]}
+    rules = [writes, _rule("", ["pods/eviction"])]
     from_run = {"name": "from-a-test", "expression": f"'{RUNS_GROUP}' in request.userInfo.groups"}
     hooks.append(
-        webhook("attached-tests.podwire.dev", DELETIONS_PATH, rules)
-        | {"matchConditions": [from_run]}
+        webhook("attached-tests.podwire.dev", RUNS_PATH, rules) | {"matchConditions": [from_run]}
     )
 
     rules = [_rule(group, plurals) for group, plurals in warned.resources.items()]
