@@ -66,7 +66,7 @@ class ClusterObjects(ClusterLifecycle):
         async with advised(self._api, namespace):
             found = await self._api.client.get(resource, namespace, name)
         if resource == PODS:
-            self._known_exits.note(found, Awareness.SEEN)
+            self._known_exits.note(found, Awareness.READ)
         return found
 
     async def delete(self, name: str, *, namespace: str = "default") -> None:
@@ -161,7 +161,7 @@ class ClusterObjects(ClusterLifecycle):
             raise TimeoutError(f"{name}: not {condition} within {timeout:g} s: {state}") from None
         if is_by_test and resource == PODS and key in last:
             if not is_met(last[key]):
-                self._known_exits.note(last[key], Awareness.SEEN)  # the error has the exit code
+                self._known_exits.note(last[key], Awareness.REPORTED)  # by the error below
             elif concerns_exit(condition):
                 self._known_exits.note(last[key], Awareness.AWAITED)
         if not is_met(last.get(key)):

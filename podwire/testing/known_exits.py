@@ -1,7 +1,8 @@
 """Records which exits of its programs a test knows of, which excuses them.
 
-A test has *awaited* an exit if it has waited for the program's end.  It has only *seen* one if it
-has received a status with the exit code.  That counts as polling if the exit is final.
+A test has *awaited* an exit if it has waited for the program's end.  A wait for something else has
+*reported* a final exit if it fails because of it.  To have *read* the pod may be incidental, so it
+counts only for ``chaos()``, and only in the pods of manifests, which have no ``may_fail``.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ EXIT_KILLED: Final = 137
 class Awareness(Enum):
     """How a test has learned of an exit."""
 
-    SEEN = "seen"
+    READ = "read"
+    REPORTED = "reported"
     AWAITED = "awaited"
 
 
@@ -49,24 +51,26 @@ class KnownExits:
     """The failed containers in the pods that a test has received."""
 
     def __init__(self) -> None:
-        # When the test last learned of an exit, by the pod's UID and the container's name.
+        # Until when the test has awaited exits, by the pod's UID and the container's name.
         self._known: dict[str, dict[str, float]] = {}
 
     def note(self, pod: Object, awareness: Awareness) -> None:
         """Record the containers that have failed in a pod."""
         has_failed = dig(pod, "status", "phase") == "Failed"
         is_final = has_failed or pod["spec"].get("restartPolicy") == "Never"
-        if awareness is Awareness.SEEN and not is_final:
+        if awareness is not Awareness.AWAITED and not is_final:
             return
         for status in dig(pod, "status", "containerStatuses") or ():
             if any(dig(status, key, "terminated", "exitCode") for key in ("state", "lastState")):
                 known = self._known.setdefault(pod["metadata"]["uid"], {})
-                known[status["name"]] = asyncio.get_running_loop().time()
+                known.setdefault(status["name"], -math.inf)
+                if awareness is not Awareness.READ:
+                    known[status["name"]] = asyncio.get_running_loop().time()
         if len(self._known) > MAX_EXITS:
             del self._known[next(iter(self._known))]
 
     def awaited_at(self, uid: str) -> float:
-        """Return the event loop's time until which the test knows of the exits of a pod."""
+        """Return the event loop's time until which the test has awaited the exits of a pod."""
         return max(self._known.get(uid, {}).values(), default=-math.inf)
 
     def has(self, pod: Object, container: str) -> bool:
