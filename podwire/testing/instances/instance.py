@@ -87,7 +87,7 @@ class Instance:
         default=lambda library, port: None, repr=False, kw_only=True
     )
     # The programs of the host that it may start.
-    allowed_programs: frozenset[str] = field(default=frozenset(), kw_only=True)
+    allowed_programs: frozenset[str] | None = field(default=frozenset(), kw_only=True)
     # Set while its function runs on the event loop, where no timer can end a wait.  It gets one
     # attempt, which takes a timeout, and the whole timeout, and returns whether the wait succeeded.
     wait_on_loop: Callable[[Callable[[float], object], float | None], bool] | None = field(

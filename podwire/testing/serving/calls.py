@@ -50,9 +50,12 @@ async def call_in_pod(
     pod: Object,
     function: Callable[[], Awaitable[T]],
     watch: Watch,
-    allowed_programs: frozenset[str] = frozenset(),
+    allowed_programs: frozenset[str] | None = None,
 ) -> T:
-    """Return the result of a function that runs as served code, or raise its exception."""
+    """Return the result of a function that runs as served code, or raise its exception.
+
+    ``allowed_programs`` is None if the test has no argument with which to allow any.
+    """
     results: list[T] = []
     errors: list[BaseException] = []
     finished = asyncio.Event()

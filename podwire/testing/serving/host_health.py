@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 import math
 from dataclasses import dataclass
@@ -27,13 +28,14 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.machines import Machines
     from podwire.testing.known_exits import ObservedProcess
-    from podwire.testing.serving.supervision import Supervision
+    from podwire.testing.serving.supervision import Supervision, Watch
 
 # The pause between two calls of ``ready``, and the time after which a call is abandoned.
 READY_EVERY_S: Final = 0.25
 READY_CALL_S: Final = 5.0
-# An assertion of ``ready`` only means that the program is not ready, also in a thread.
-NOT_READY: Final = Expected((AssertionError,))
+# An assertion of ``ready`` only means that the program is not ready, also in a thread.  A rejected
+# call is raised separately, because ``may_fail`` cannot permit it.
+NOT_READY: Final = Expected((AssertionError, PodwireError))
 # How much of a log an error shows, and how long its node may take to send it.
 MAX_LINES: Final = 20
 MAX_CHARACTERS: Final = 4000
@@ -64,6 +66,12 @@ async def showing_output(
     except (PodwireError, TimeoutError) as error:
         error.add_note(await last_output(machines, client, namespace, pod))
         raise
+
+
+def _rejections(watch: Watch) -> list[tuple[BaseException, str]]:
+    """Return the rejected calls with their stacks, also those whose error was caught."""
+    failures = (each for record in watch.records for each in [*record.errors.failures.values()])
+    return [each for each in failures if isinstance(each[0], PodwireError)]
 
 
 @dataclass(eq=False)
@@ -129,7 +137,7 @@ class HostProgram:
             return
         last_call = "did not finish"
 
-        async def poll() -> None:
+        async def poll(watch: Watch) -> None:
             nonlocal last_call
             while True:
                 call = ready()  # wrong arguments are not worth a retry
@@ -140,6 +148,8 @@ class HostProgram:
                     last_call = f"returned {result!r}"
                 except Exception as error:
                     last_call = f"raised {error!r}"
+                if _rejections(watch):
+                    return
                 await asyncio.sleep(READY_EVERY_S)
 
         async def poll_across_restarts() -> None:
@@ -149,7 +159,11 @@ class HostProgram:
                     contextlib.suppress(CallInterruptedError),
                     self.supervision.watching("run", NOT_READY) as watch,
                 ):
-                    return await call_in_pod(machines, client, pod, poll, watch)
+                    await call_in_pod(machines, client, pod, functools.partial(poll, watch), watch)
+                    for error, context in _rejections(watch):
+                        error.add_note(f"The ready= function of run() is served code.\n{context}")
+                        raise error
+                    return
                 await asyncio.sleep(READY_EVERY_S)
 
         try:

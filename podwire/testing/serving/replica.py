@@ -69,7 +69,7 @@ class Replica:
         pod: Object,
         *,
         startup_timeout_s: float | None = None,
-        allowed_programs: frozenset[str] = frozenset(),
+        allowed_programs: frozenset[str] | None = frozenset(),
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._startup_timeout_s = startup_timeout_s

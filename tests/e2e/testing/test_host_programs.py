@@ -312,6 +312,37 @@ def test_replicas_have_names_directories_and_a_readiness_check(running: Cluster)
             pass
 
 
+@pytest.mark.parametrize("is_caught", [False, True])
+async def test_a_rejected_call_of_ready_is_not_retried(running: Cluster, is_caught: bool) -> None:
+    calls = []
+
+    async def ready(replica: Replica) -> bool:
+        calls.append(replica)
+        with contextlib.suppress(*([UsageError] if is_caught else [])):
+            await asyncio.create_subprocess_exec("true")
+        return False
+
+    name = f"checked-{int(is_caught)}"
+    with pytest.raises(UsageError, match=r"(?s)use a Python client.*ready= function") as caught:
+        async with running.run(["sleep", "999"], name=name, ready=ready):
+            pass
+    assert len(calls) == 1
+    text = "\n".join([str(caught.value), *caught.value.__notes__])
+    assert "allow_programs" not in text
+    assert "may_fail" not in text
+
+
+async def test_reading_the_pod_does_not_excuse_an_exit(running: Cluster) -> None:
+    async def has_failed() -> bool:
+        return bool((await running.get("pod/polled"))["status"]["phase"] == "Failed")
+
+    with pytest.raises(AssertionError, match="polled exited with code 3"):
+        async with running.run(["sh", "-c", "exit 3"], name="polled"):
+            await running.until(has_failed)
+    async with running.run(["sh", "-c", "exit 3"], name="awaited"):
+        await running.wait("pod/awaited", "jsonpath={.status.phase}=Failed")
+
+
 @pytest.mark.parametrize("restart", [False, True])
 async def test_a_program_that_fails_after_a_crash_must_recover(
     running: Cluster, tmp_path: Path, restart: bool

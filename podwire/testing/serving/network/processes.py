@@ -78,7 +78,9 @@ def is_allowed(program: str, allowed: frozenset[str]) -> bool:
 def check_event(instance: Instance, event: str) -> None:
     """Reject one of the ``EVENTS``, unless it starts an allowed program or a local tool."""
     if not (_IS_STARTING_ALLOWED.get() or _is_exempt()):
-        alternative = "use threads, or the module subprocess with allow_programs="
+        alternative = "use threads"
+        if instance.allowed_programs is not None:
+            alternative += ", or the module subprocess with allow_programs="
         raise rejected(instance, f"a subprocess from {event}(), {ON_HOST}", alternative)
 
 
@@ -121,9 +123,11 @@ def start_shell_from_loop(instance: Instance, original: Hook, /, *args: Any, **o
 
 def _check_command(instance: Instance, command: list[str]) -> None:
     program = command[0]
-    if not is_allowed(program, instance.allowed_programs):
+    if not is_allowed(program, instance.allowed_programs or frozenset()):
         name = os.path.basename(program)
         what = f"the subprocess {shlex.join(command[:MAX_WORDS])!r}, {ON_HOST}"
+        if instance.allowed_programs is None:
+            raise rejected(instance, what, "use a Python client or asyncio.open_connection")
         raise rejected(instance, what, f"pass allow_programs=[{name!r}] if it needs no network")
     if path := child_environment.kubeconfig_in(command, child_environment.kubeconfigs()):
         raise rejected(instance, f"the kubeconfig {path} in the arguments of {program!r}", "")
