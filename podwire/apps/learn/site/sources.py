@@ -18,7 +18,7 @@ DEPENDENCIES: Final = (
 # The modules of the test API that the browser's shell and lessons use.
 _OF_TEST_API: Final = (
     *("__init__", "blocks", "captured_packet", "captures", "commands", "event_loop"),
-    *("injected_fault", "objects", "observed", "schedule", "watches"),
+    *("injected_fault", "objects", "observed", "schedule", "unawaited", "watches"),
     "backends/(__init__|chosen_network|leftovers|machines|operators|virtual)",
 )
 # Native code with its sources, type stubs, and what only the host runs.
