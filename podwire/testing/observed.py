@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire import features
@@ -66,21 +66,26 @@ class Trace:
     hops: tuple[Hop, ...]
     # The answer, or why there was none.
     reason: str
-    text: str = field(repr=False)
+    text: str
     cause: str = ""
     remedy: str = ""
-    path: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    path: tuple[Mapping[str, Any], ...] = ()
     failure_share: float = 0.0
-    diff: tuple[str, ...] = field(default=(), repr=False)
-    changes: tuple[Change, ...] = field(default=(), repr=False)
-    kind: str = field(default="", repr=False)
-    replaced_kinds: tuple[str, ...] = field(default=(), repr=False)
+    diff: tuple[str, ...] = ()
+    changes: tuple[Change, ...] = ()
+    kind: str = ""
+    replaced_kinds: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return self.text
 
     def __bool__(self) -> bool:
         return self.delivered
+
+    def __repr__(self) -> str:
+        """Be short, because pytest truncates the value of a failed ``assert``."""
+        verdict = "delivered" if self.delivered else "failed"
+        return f"<Trace {verdict}: {self.cause or self.reason}>"
 
     @classmethod
     def of(cls, traced: Traced) -> Trace:

@@ -30,6 +30,14 @@ def test_the_truth_of_a_result_is_its_verdict(good: object, failed: object) -> N
     assert (bool(good), bool(failed)) == (True, False)
 
 
+def test_a_failed_assertion_shows_the_cause() -> None:
+    trace = Trace(False, (), "timeout", "", cause="The link is cut")
+    with pytest.raises(AssertionError, match="assert <Trace failed: The link is cut>"):
+        assert trace
+    with pytest.raises(AssertionError, match="assert <Matrix a → b: refused>"):
+        assert matrix("refused")
+
+
 def test_a_failed_command_is_quoted_with_the_end_of_its_output() -> None:
     end = "x" * MAX_QUOTED_OUTPUT
     with pytest.raises(PodwireError) as raised:

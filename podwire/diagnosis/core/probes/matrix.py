@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.backends import is_headless
@@ -54,7 +54,7 @@ class Matrix:
 
     sources: tuple[str, ...]
     targets: tuple[str, ...]
-    results: Mapping[str, Mapping[str, str]] = field(repr=False)
+    results: Mapping[str, Mapping[str, str]]
     notes: tuple[str, ...] = ()
 
     @property
@@ -64,6 +64,16 @@ class Matrix:
 
     def __bool__(self) -> bool:
         return self.ok
+
+    def __repr__(self) -> str:
+        """Name the pairs that fail, which pytest shows for a failed ``assert``."""
+        failed = (
+            f"{source} → {target}: {result}"
+            for source, row in self.results.items()
+            for target, result in row.items()
+            if result != "ok"
+        )
+        return f"<Matrix {', '.join(failed) or 'ok'}>"
 
     def __str__(self) -> str:
         lines = [*_table(self), _legend(self)]
