@@ -80,7 +80,7 @@ async def test_calico(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     script = "sysctl -qw net.ipv4.ip_forward=0; systemctl restart felix; sleep 3"
     assert await sh(cluster, "node-1", f"{script}; sysctl -n net.ipv4.ip_forward") == "1\n"
-    with pytest.warns(RuntimeWarning, match="node-0, node-1: there is no VXLAN device"):
+    with pytest.raises(AssertionError, match="node-0, node-1: there is no VXLAN device"):
         async with cluster.incident("vxlan-checksum"):
             pass
 
@@ -90,5 +90,7 @@ async def test_the_rules_of_2018_are_open_to_the_snat_race(podwire_cluster: Clus
     rules = await sh(podwire_cluster, "node-0", "iptables -t nat -S")
     assert "MASQUERADE" in rules
     assert "--random-fully" not in rules
-    async with podwire_cluster.incident("snat-race"):  # a warning would fail the test
-        pass
+    with pytest.raises(AssertionError, match="no packet could trigger it") as missed:
+        async with podwire_cluster.incident("snat-race"):
+            pass
+    assert "currently has no effect" not in str(missed.value)

@@ -106,7 +106,7 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
         assert await pings(cluster, "node-0", b)
     # By address, because a DNS pod may be on node-0.
     for far, passes in (("controlplane", False), ("node-0", True)):
-        async with cluster.cut("a", far, one_way=True):
+        async with cluster.cut("a", far, one_way=True, may_miss=passes):
             assert (await cluster.trace("a", "service/kubernetes:443")).delivered == passes
 
     # IP in IP adds 20 bytes to the 28 of a ping.
@@ -120,7 +120,7 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
         assert [shown in str(await cluster.trace("a", each)) for each in "bc"] == [True, False]
 
     # An unrelated pod inherits the address.
-    async with cluster.cut("a", "b"):
+    async with cluster.cut("a", "b", may_miss=True):
         await cluster.delete("pod/b")
         heir = busybox("heir", "node-1")
         heir["metadata"]["annotations"] = {"cni.projectcalico.org/ipAddrs": f'["{b}"]'}
@@ -167,9 +167,9 @@ def test_workloads_and_the_delay_between_zones(network: str, tmp_path: Path) -> 
 
             async with (
                 cluster.impair("node-0", "node-1", delay=0.02),
-                cluster.impair("node-0", "node-1", loss=1e-9),
+                cluster.impair("node-0", "node-1", loss=1e-9, may_miss=True),
                 cluster.impair("peer", "sts/statefulset", delay=0.1),
-                cluster.cut("peer", "ds/daemonset"),
+                cluster.cut("peer", "ds/daemonset", may_miss=True),
             ):
                 await cluster.delete("pod/statefulset-0")
                 await asyncio.sleep(10)

@@ -218,7 +218,7 @@ async def test_overlapping_faults_need_no_control_plane(podwire_cluster):
     cluster, now = podwire_cluster, asyncio.get_running_loop().time
     await start(cluster)
     began = now()
-    async with cluster.schedule("""
+    timetable = """
         - {at: 1s, for: 10s, hang: etcd}
         - {at: 2s, for: 20s, crash: deployment/web}
         - {at: 3s, for: 5s, hang: deployment/web}
@@ -229,7 +229,8 @@ async def test_overlapping_faults_need_no_control_plane(podwire_cluster):
         - {at: 21s, for: 2s, crash: node-1}
         - {at: 25s, for: 2s, poweroff: node-0}
         - {at: 27.2s, for: 100s, crash: controlplane}
-        """):
+        """
+    async with cluster.schedule(timetable, may_miss=True):
         await asyncio.sleep(9)
         assert {str(each.fault) for each in (await cluster.topology()).faults} == {
             "etcd hangs",
@@ -250,7 +251,7 @@ async def test_names_in_a_schedule_are_checked(podwire_cluster):
     with pytest.raises(podwire.UsageError, match="unknown name 'ticker'"):
         async with cluster.schedule([{"at": "1h", "crash": "ticker"}]):
             pass
-    async with cluster.schedule([{"at": "1h", "crash": "ticker"}]):
+    async with cluster.schedule([{"at": "1h", "crash": "ticker"}], may_miss=True):
         await start(cluster)
 
 

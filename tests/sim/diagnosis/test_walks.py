@@ -261,7 +261,7 @@ async def test_links_tables_and_unknown_machines(
         return [step["reason"] for each in found for step in each.steps if step["reason"]]
 
     for sides in (("node-0", "node-1"), ("client", "w1")):
-        async with cluster.cut(*sides):
+        async with cluster.cut(*sides, may_miss=True):  # a walk sends no packet
             assert await reasons(flow) == ["link_broken"]
     assert await reasons(flow._replace(protocol="udp")) == ["no_socket"]
     assert await reasons(flow._replace(address="1.1.1.1")) == []

@@ -98,7 +98,7 @@ async def test_refused_and_abandoned_requests_fail_but_uploads_do_not(
 @pytest.mark.podwire(time="virtual", nodes=2)
 async def test_the_end_of_a_partition_is_reported_as_such(podwire_cluster: Cluster) -> None:
     async with watching(podwire_cluster) as frame:
-        async with podwire_cluster.cut("node-0", "node-1"):
+        async with podwire_cluster.cut("node-0", "node-1", may_miss=True):
             await asyncio.sleep(2)
         await asyncio.sleep(2)
         assert "The link between node-0 and node-1 is restored." in texts(frame, "events")

@@ -126,7 +126,7 @@ async def test_events_report_faults_and_states(podwire_cluster: Cluster) -> None
             )
         assert (await until(events.StateChanged)).state == "starting"
         assert (await until(events.StateChanged)).state == "running"
-        async with cluster.cut("daemonset/web"):
+        async with cluster.cut("daemonset/web", may_miss=True):
             ((old, _),) = (await cluster.topology()).faults[0].pods
             await cluster.delete(f"pod/{old.partition('/')[2]}")
             while [name for name, _ in (await until(events.FaultRetargeted)).fault.pods] in (
@@ -146,7 +146,7 @@ async def test_a_fault_is_retargeted_only_when_its_pods_change(podwire_cluster: 
     await cluster.wait("daemonset/web")
     async with contextlib.aclosing(cluster.events()) as stream:
         await anext(stream)
-        async with cluster.cut("client-0", "daemonset/web"):
+        async with cluster.cut("client-0", "daemonset/web", may_miss=True):
             added = await anext(stream)
             assert isinstance(added, events.FaultAdded)
             assert (len(added.fault.pods), added.fault.unmatched) == (1, ())

@@ -129,7 +129,7 @@ async def check_clearing_variables(cluster: podwire.Cluster) -> None:
         await asyncio.sleep(1000)
 
     of_test = dict(os.environ)
-    async with cluster.serve(program, name="clearing"):
+    async with cluster.serve(program, name="clearing", may_fail=podwire.UsageError):
         assert dict(os.environ) == of_test
     initial, patched, restored, cleared = found
     assert (patched, restored) == ({"PODWIRE_ONLY": "one"}, initial)

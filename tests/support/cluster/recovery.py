@@ -62,7 +62,7 @@ async def prepare(cluster: Cluster) -> None:
 
 
 async def _suffer(cluster: Cluster, case: Case, lasts_s: float) -> None:
-    fault = getattr(cluster, case.kind)(case.target, **_OPTIONS.get(case.kind, {}))
+    fault = getattr(cluster, case.kind)(case.target, may_miss=True, **_OPTIONS.get(case.kind, {}))
     if not KINDS[case.kind].lasts:
         await fault
         return
