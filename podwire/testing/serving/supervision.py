@@ -167,9 +167,11 @@ class Watch:
     def _exit_failure(self, record: ProgramRecord, run: Run, circumstances: str) -> _Failure:
         text = f"the program of pod {record.namespace}/{record.pod} exited with code {run.code}"
         text += circumstances
+        permitted: object = run.code
         if run.error is not None and not isinstance(run.error, SystemExit):
-            text += f": {type(run.error).__name__}: {run.error}"
-        advice = f"await the exit, or pass may_fail={run.code} to {self._method}()"
+            permitted = type(run.error).__name__  # the code 1 would permit every exception
+            text += f": {permitted}: {run.error}"
+        advice = f"await the exit, or pass may_fail={permitted} to {self._method}()"
         notes = record.output, f"If that is intended, {advice}."
         return _Failure(_in_place_of(run.error, text), run.error, notes)
 

@@ -72,7 +72,7 @@ async def test_an_exit_that_ends_the_tests_last_wait_counts(podwire_cluster: Clu
         done.set()
         raise KeyError
 
-    with pytest.raises(AssertionError, match="KeyError"):
+    with pytest.raises(AssertionError, match="may_fail=KeyError"):
         async with podwire_cluster.serve(worker, name="worker"):
             await done.wait()
 
