@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.event_loop import running_loop, warn_if_frozen
-from podwire.testing.unawaited import expect_use, mark_used, never_entered
+from podwire.testing.unawaited import expect_use, expecting_retrieval, mark_used, never_entered
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -91,7 +91,7 @@ class Block(AbstractAsyncContextManager[T]):
             if error is not None and self._journal is not None:
                 await self._journal.before_cleanup(error, self._name)
         finally:
-            with python_remedies():
+            with python_remedies(), expecting_retrieval(self._journal):
                 is_handled = await self._manager.__aexit__(kind, error, traceback)
         return is_handled
 

@@ -44,6 +44,7 @@ from podwire.testing.serving.programs import check_program
 from podwire.testing.serving.replica import Replica
 from podwire.testing.serving.replicas import Replicas, is_running
 from podwire.testing.stopped_loops import CheckedConnector
+from podwire.testing.unawaited import expecting_retrieval
 from podwire.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
@@ -321,7 +322,8 @@ class ClusterPrograms(ClusterObjects):
             assert running is not None
             if node and running["spec"]["nodeName"] != self._machines.node_name(node):
                 raise UsageError(f"call: pod/{name} exists, but not on {node}; omit pod= or node=")
-            with self._supervision.watching("call", expected) as watch:
+            watching = self._supervision.watching("call", expected)
+            with expecting_retrieval(self._journal), watching as watch:
                 return await call_in_pod(
                     self._machines, self._api.client, running, bound, watch, allowed
                 )

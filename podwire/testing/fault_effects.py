@@ -18,6 +18,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.faults import CRASH, machines
 from podwire.testing.held_work import has_held_work
 from podwire.testing.journal import cluster_time
+from podwire.testing.unawaited import expecting_retrieval
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -72,7 +73,8 @@ class EffectCheck:
             self._counted.records.remove(self.effects)
             await self._end_watch()
         if self._miss and kind is None:
-            raise MissedFaultError(self._miss)
+            with expecting_retrieval(self._cluster._journal):
+                raise MissedFaultError(self._miss)
 
     def note_held_work(self) -> None:
         """Count the served code that is frozen with work to do; call it before the fault ends."""
@@ -97,7 +99,7 @@ class EffectCheck:
                 self._miss = describe_miss(effects, self._status)
 
     async def _investigate(self) -> None:
-        """Add the pods of the fault, and the obstacles to an incident."""
+        """Add the fault's pods, the endpoints or connections, and the obstacles to an incident."""
         effects, process = self.effects, self.effects.process
         injector = await self._injector()
         effects.remarks += [
@@ -106,6 +108,10 @@ class EffectCheck:
         targets = machines(*injector.places) if effects.scope is None else effects.scope.targets
         named = None if process is None else process.pods
         effects.pods = await injector.pods_of(targets if named is None else [named])
+        if effects.scope is not None:
+            effects.endpoints = await injector.endpoints()
+        elif effects.kind == "reset":
+            effects.connections = await injector.connections()
         if effects.kind == CRASH and named is not None:
             effects.count += sum(not has_ended(each) for each in effects.pods)
 

@@ -13,6 +13,7 @@ import gc
 import inspect
 import sys
 import threading
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
@@ -32,6 +33,7 @@ TASK_START_S: Final = 0.001
 MAX_PENDING: Final = 10_000
 # An error lists this many different calls.
 MAX_LISTED: Final = 10
+MAX_FAILURES: Final = 100
 
 
 class _Pending(NamedTuple):
@@ -44,6 +46,8 @@ class _Pending(NamedTuple):
 
 # The keys are coroutines and blocks.  Threads share it, so each access is a single operation.
 _PENDING: Final[dict[object, _Pending]] = {}
+# The latest failures of blocks, each with its owner and the tasks that it may end.
+_FAILURES: Final[deque[tuple[object, BaseException, set[Any]]]] = deque(maxlen=MAX_FAILURES)
 _NOTE_CALL: Final[ContextVar[Callable[[Call], None] | None]] = ContextVar("note_call", default=None)
 
 
@@ -112,17 +116,45 @@ def _take_unused(owner: object) -> list[str]:
     return [*dict.fromkeys(problems)][:MAX_LISTED]
 
 
+@contextlib.contextmanager
+def expecting_retrieval(owner: object) -> Generator[None]:
+    """Let ``reject_unused`` raise a failure of the block that stays in a background task."""
+    try:
+        yield
+    except BaseException as error:
+        if isinstance(error, AssertionError | UsageError) or type(error).__name__ == "Failed":
+            _FAILURES.append((owner, error, asyncio.all_tasks()))
+        raise
+
+
+def _take_unretrieved(owner: object) -> list[BaseException]:
+    """Forget the failures of ``owner``, and return those that nothing has retrieved."""
+    errors = []
+    for entry in [each for each in _FAILURES.copy() if owner in (None, each[0])]:
+        _FAILURES.remove(entry)
+        for task in (each for each in entry[2] if each._log_traceback):
+            if entry[1] in getattr(task._exception, "exceptions", [task._exception]):
+                errors.append(task.exception())
+                errors[-1].add_note("This ended a task that the test never awaited.")
+    return errors
+
+
 def reject_unused(owner: object = None, error: object = None) -> None:
     """Raise UsageError for the calls that never began: those of ``owner``, or else of the test.
 
     If ``error`` is an exception that already ends the test, it gets them as a note instead.
     """
     __tracebackhide__ = True
-    if not (message := "\n".join(_take_unused(owner))):
+    errors = _take_unretrieved(owner)
+    if message := "\n".join(_take_unused(owner)):
+        errors.append(UsageError(message))
+    if not errors:
         return
-    if not isinstance(error, BaseException):
-        raise UsageError(message)
-    error.add_note(message)
+    first = error if isinstance(error, BaseException) else errors.pop(0)
+    for other in errors:
+        first.add_note(str(other))
+    if first is not error:
+        raise first
 
 
 @contextlib.contextmanager

@@ -19,6 +19,7 @@ from podwire.agents.node.fault_counts.flows import FlowLog
 from podwire.agents.node.fault_counts.idle_pods import idle_pods
 from podwire.agents.node.fault_counts.ownership import Ownership
 from podwire.agents.node.fault_counts.tunnels import Tunnels, segments_of
+from podwire.emulator.host.control.fault_tallies import DNS_PORT
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import Impairment, machines, to_json
 from podwire.emulator.net.stack import gso
@@ -70,6 +71,10 @@ class Tally:
         # The part of ``packets`` that may be exec probes', which only their own node recognizes.
         self._remote: Counter[Connection] = Counter()
         self._active_remote: set[Connection] = set()
+        # The parts of ``packets`` and ``stranded`` whose path kube-proxy may have left to chance.
+        self._lookups: Counter[Connection | None] = Counter()
+        self._lookup_count = 0
+        self.stranded_lookups: Counter[int] = Counter()
         self._ownership = ownership
         self._chance = fault.impairment.chance
         self._has_activity = False
@@ -82,7 +87,7 @@ class Tally:
     @property
     def may_have_missed(self) -> bool:
         """Whether this node alone cannot confirm an effect on the user's traffic."""
-        return not self._has_activity or self.packets * self._chance < 1
+        return not self._has_activity or (self.packets - self._lookup_count) * self._chance < 1
 
     def add(self, count: int, users_packet: Packet | None, size: int = 0) -> None:
         """Count packets that the fault has matched: one of the user's, or else the cluster's."""
@@ -92,24 +97,34 @@ class Tally:
             return
         self.packets += count
         self._largest = max(self._largest, size)
-        is_active = self._has_activity or self.activity.includes(users_packet)
         connection = self._ownership.remote_connection(users_packet)
         if connection and (connection in self._remote or len(self._remote) < MAX_CONNECTIONS):
             self._remote[connection] += count
-            if is_active:
-                self._active_remote.add(connection)
         else:
-            self._has_activity = is_active
+            connection = None
+        self._classify(count, users_packet, connection)
+
+    def _classify(self, count: int, users_packet: Packet, remote: Connection | None) -> None:
+        if _is_lookup(users_packet):
+            self._lookups[remote] += count
+            self._lookup_count += count
+        elif self._has_activity or self.activity.includes(users_packet):
+            if remote is None:
+                self._has_activity = True
+            else:
+                self._active_remote.add(remote)
 
     def add_stranded(self, count: int, users_packet: Packet) -> None:
         """Count packets that never reach a fault on pods, because it has made ARP fail."""
         self.packets += count
-        self._has_activity |= self.activity.includes(users_packet)
+        self._classify(count, users_packet, None)
 
     def copy(self) -> Tally:
         """Return a tally with the same counts."""
         other = copy.copy(self)
         other.stranded = self.stranded.copy()
+        other.stranded_lookups = self.stranded_lookups.copy()
+        other._lookups = self._lookups.copy()
         return other
 
     def to_json(self) -> FaultTally:
@@ -121,6 +136,8 @@ class Tally:
             "cluster_packets": self.cluster_packets,
             "stranded": {format_ip(dst): count for dst, count in self.stranded.items()},
             "remote": {_name_of(each): count for each, count in self._remote.items()},
+            "lookups": {_name_of(each): count for each, count in self._lookups.items()},
+            "stranded_lookups": {format_ip(dst): n for dst, n in self.stranded_lookups.items()},
             "has_activity": self._has_activity,
             "active_remote": [*map(_name_of, self._active_remote)],
             "largest": self._largest,
@@ -133,8 +150,12 @@ class Tally:
         }
 
 
-def _name_of(connection: Connection) -> str:
-    return " ".join(map(str, connection))
+def _name_of(connection: Connection | None) -> str:
+    return " ".join(map(str, connection or ()))
+
+
+def _is_lookup(packet: Packet) -> bool:
+    return packet.proto in (TCP, UDP) and DNS_PORT in (packet.sport, packet.dport)
 
 
 def _size_on_link(packet: Packet) -> int:
@@ -279,7 +300,7 @@ class FaultMeter:
         for tally in idle:
             tally.flows.add(
                 ends,
-                len(data),
+                packet,
                 is_reply=is_reply,
                 is_from_host=is_from_host,
                 is_probe=is_probe,
@@ -328,6 +349,8 @@ class FaultMeter:
                 has_room = packet.dst in tally.stranded or len(tally.stranded) < MAX_DESTINATIONS
                 if has_room and not tally.fault.involves_pods:
                     tally.stranded[packet.dst] += count
+                    if _is_lookup(inner):
+                        tally.stranded_lookups[packet.dst] += count
 
     def _keeps_pods_from_arp(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether a fault isolates the sender or the receiver of a packet from ARP."""

@@ -7,6 +7,7 @@ from typing import Any, Final, TypedDict
 
 # The traffic of their pods is the cluster's own.
 SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "metallb-system")
+DNS_PORT: Final = 53
 # Link faults as ``faults.to_json`` returns them; see ``NodeClient.fault_tallies``.
 Watches = Sequence[Mapping[str, Any]]
 
@@ -28,6 +29,10 @@ class SentFlow(TypedDict):
     is_from_host: bool
     # Whether the client is an exec probe, whose replies another node takes for the user's.
     is_probe: bool
+    # Whether the client has opened a connection; only TCP can show that it has not.
+    is_new: bool
+    # The name in a DNS query, or "".
+    hostname: str
     # For a fault on pods: whether its sides fit the packets to the server, and those from it.
     forward: bool
     backward: bool
@@ -47,8 +52,12 @@ class FaultTally(TypedDict):
     stranded: dict[str, int]
     # The part of ``packets`` whose clients are pods on other nodes, by the connection's name.
     remote: dict[str, int]
-    # Whether ``packets`` has more than the upkeep of idle connections, apart from ``remote``; and
-    # the connections of ``remote`` for which it has.
+    # The parts of ``packets`` and ``stranded`` that belong to DNS lookups; the keys of the first
+    # are those of ``remote``, and "" for the rest.
+    lookups: dict[str, int]
+    stranded_lookups: dict[str, int]
+    # Whether ``packets`` has more than lookups and the upkeep of idle connections, apart from
+    # ``remote``; and the connections of ``remote`` for which it has.
     has_activity: bool
     active_remote: list[str]
     # The size of the longest matched packet on the link: the user's, and the cluster's.

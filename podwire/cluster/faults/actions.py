@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.node_base.fault_store import RESPONSE_TIMEOUT_S
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import to_json
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
     from podwire.emulator.host.control.node_messages import TcpEnd, TcpEnds
     from podwire.emulator.host.control.transport import Connector
@@ -54,19 +55,25 @@ class RunningMachines(NamedTuple):
         await asyncio.gather(*map(call_one, names))
 
 
-def select_ends(
+class Connection(NamedTuple):
+    """An established TCP connection; the end with the lower port is taken to be the server."""
+
+    client: str
+    server: str
+    port: int
+
+
+def _near_connections(
     listed: Mapping[str, TcpEnds], has_far: bool
-) -> tuple[dict[str, list[TcpEnd]], int]:
-    """Return the sockets to reset on each machine, and the number of their connections."""
+) -> Iterator[list[tuple[str, TcpEnd]]]:
+    """Yield the known sockets of each connection of a link, each with its machine."""
     ends = {(*end["key"],): (name, end) for name, each in listed.items() for end in each["ends"]}
     translated: dict[Key, Key] = {}
     for each in listed.values():
         for original, reply in each["translations"]:
             translated[(*original,)] = _inverse(reply)
             translated[(*reply,)] = _inverse(original)
-    chosen: dict[str, list[TcpEnd]] = {}
     seen: set[Key] = set()
-    count = 0
     for key, (name, end) in ends.items():
         if not end["is_near"] or key in seen:
             continue
@@ -77,11 +84,21 @@ def select_ends(
         peer = ends.get(_inverse(arriving))
         if has_far and (peer is None or not peer[1]["is_far"]):
             continue
-        count += 1
-        for machine, socket in ((name, end), *([peer] if peer else ())):
-            seen.add((*socket["key"],))
+        sockets = [(name, end), *([peer] if peer else ())]
+        seen.update((*socket["key"],) for _, socket in sockets)
+        yield sockets
+
+
+def select_ends(
+    listed: Mapping[str, TcpEnds], has_far: bool
+) -> tuple[dict[str, list[TcpEnd]], int]:
+    """Return the sockets to reset on each machine, and the number of their connections."""
+    chosen: dict[str, list[TcpEnd]] = {}
+    connections = [*_near_connections(listed, has_far)]
+    for sockets in connections:
+        for machine, socket in sockets:
             chosen.setdefault(machine, []).append(socket)
-    return chosen, count
+    return chosen, len(connections)
 
 
 def _inverse(key: list[int | str] | Key) -> Key:
@@ -95,15 +112,34 @@ async def reset_connections(link: LinkFault, machines: RunningMachines) -> int:
     connection are matched, also through a Service, and each is reset where it is: even a partition
     hides nothing.
     """
+    chosen, count = select_ends(await _list_ends(link, machines), bool(link.far))
+    await machines.call(chosen, lambda name, client: client.reset_ends(chosen[name]))
+    return count
+
+
+async def list_connections(link: LinkFault, machines: RunningMachines) -> list[Connection]:
+    """Return the connections that ``reset_connections`` would reset."""
+    found = []
+    for sockets in _near_connections(await _list_ends(link, machines), bool(link.far)):
+        own, *others = (socket["key"] for _, socket in sockets)
+        ends = own[:2], others[0][:2] if others else own[2:]
+        (port, server), (_, client) = sorted((int(port), _text_of(ip)) for ip, port in ends)
+        found.append(Connection(client, server, port))
+    return found
+
+
+def _text_of(address: int | str) -> str:
+    return address if isinstance(address, str) else format_ip(address)
+
+
+async def _list_ends(link: LinkFault, machines: RunningMachines) -> dict[str, TcpEnds]:
     listed: dict[str, TcpEnds] = {}
 
     async def list_ends(name: str, client: NodeClient) -> None:
         listed[name] = await client.tcp_ends(to_json(link))
 
     await machines.call(machines.addresses, list_ends)
-    chosen, count = select_ends({name: listed[name] for name in sorted(listed)}, bool(link.far))
-    await machines.call(chosen, lambda name, client: client.reset_ends(chosen[name]))
-    return count
+    return {name: listed[name] for name in sorted(listed)}
 
 
 ACTIONS: Final = {"reset": reset_connections}

@@ -166,8 +166,17 @@ class Ledger:
             cluster_packets += tally["cluster_packets"] + of_probes
         return FaultCount(packets, cluster_packets, self.latest.silent)
 
+    def lookups(self, fault: LinkFault) -> int:
+        """Return how many of the user's packets in ``count`` belong to DNS lookups."""
+        packets, probes = 0, self._probes()
+        for name, tally in self.tallies(fault):
+            stranded = tally["stranded_lookups"].items()
+            packets += sum(count for each, count in tally["lookups"].items() if each not in probes)
+            packets += sum(count for ip, count in stranded if self._strands(fault, name, ip))
+        return packets
+
     def has_activity(self, fault: LinkFault) -> bool:
-        """Return whether a fault has matched more than the upkeep of the user's connections."""
+        """Return whether a fault has matched more than lookups and the upkeep of connections."""
         probes = self._probes()
         return any(
             tally["has_activity"] or not probes.issuperset(tally["active_remote"])
@@ -175,10 +184,11 @@ class Ledger:
         )
 
     def has_stranded(self, fault: LinkFault) -> bool:
-        """Return whether a fault has left packets of the user's without a route or a neighbor."""
-        tallies = self.tallies(fault)
+        """Return whether a fault has left more than lookups without a route or a neighbor."""
         return any(
-            self._strands(fault, name, ip) for name, each in tallies for ip in each["stranded"]
+            count > tally["stranded_lookups"].get(ip, 0) and self._strands(fault, name, ip)
+            for name, tally in self.tallies(fault)
+            for ip, count in tally["stranded"].items()
         )
 
     def _probes(self) -> set[str]:

@@ -13,7 +13,7 @@ from podwire.agents.node_base.fault_store import (
     change_faults,
     distribute,
 )
-from podwire.cluster.faults.actions import ACTIONS, RunningMachines
+from podwire.cluster.faults.actions import ACTIONS, RunningMachines, list_connections
 from podwire.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node_base.fault_store import Faults, FaultStore
+    from podwire.cluster.faults.actions import Connection
     from podwire.cluster.faults.targets import ListObjects
     from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -88,11 +89,18 @@ class Injector(Planner):
         for target in link.targets:
             if target.kind == MACHINE:
                 self.check_reachable(target.name)
+        return await ACTIONS[kind.name](link, self._running(kind.name))
+
+    async def connections(self) -> list[Connection]:
+        """Return the established TCP connections of all working machines and their pods."""
+        running = self._running("reset")
+        return await list_connections(LinkFault(machines(*running.addresses)), running)
+
+    def _running(self, action: str) -> RunningMachines:
         silent = self._silent()
         addresses = {each["name"]: each.get("control", "") for each in machines_of(self._status)}
         working = {name: each for name, each in addresses.items() if each and each not in silent}
-        running = RunningMachines(kind.name, working, self._store.connector)
-        return await ACTIONS[kind.name](link, running)
+        return RunningMachines(action, working, self._store.connector)
 
     async def incident_warnings(self, incidents: Iterable[Fault]) -> list[str]:
         """Ask the running nodes why their incidents can have no effect; one text per reason."""

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.cluster.faults.checks import SERVERS
+from podwire.cluster.faults.choices import Choices
 from podwire.cluster.faults.counts import Ledger
 from podwire.cluster.faults.disruptions import has_ended
 from podwire.cluster.faults.planner import host_of
-from podwire.cluster.faults.traffic import Traffic, link_remedies
+from podwire.cluster.faults.traffic import Traffic, link_remedies, listed
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.host.control.fault_tallies import SYSTEM_NAMESPACES
 from podwire.emulator.kube.apimachinery.objects import dig
@@ -39,7 +40,9 @@ from podwire.emulator.net.faults import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.cluster.faults.actions import Connection
     from podwire.cluster.faults.disruptions import Pod
+    from podwire.cluster.faults.endpoints import Endpoints
     from podwire.cluster.faults.traffic import Path
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.faults import Fault
@@ -55,6 +58,10 @@ OPT_OUT: Final = "If that is intended, pass may_miss=True."
 # The kinds that end connections, so that the loss of a FIN matters.
 _CLOSING: Final = frozenset((CRASH, POWEROFF, "reset", "delete_pod", "rollout_restart", "drain"))
 _SEND_TRAFFIC: Final = "Send the requests, and await them, while the fault is active"
+_LOOKUPS: Final = (
+    "Lookups do not count, because chance decides whether they go to a DNS pod that the fault "
+    "affects; to test them, name 'dns' or port 53"
+)
 
 
 class MissedFaultError(AssertionError):
@@ -117,6 +124,10 @@ class Effects:
     served: set[str] = field(default_factory=set[str])
     # At the end: the pods that the fault names, or that run on its machines; without either, all.
     pods: Sequence[Pod] = ()
+    # Only for ``reset``: the connections that were established.
+    connections: Sequence[Connection] = ()
+    # At the end too; until they are known, no lookup counts.
+    endpoints: Endpoints | None = None
 
     @property
     def process(self) -> ProcessFault | None:
@@ -159,7 +170,8 @@ def describe_miss(effects: Effects, status: ClusterStatus) -> str:
         return ""
     miss: Miss | None
     if effects.scope is None:
-        miss, paths = _UNCOUNTED[effects.kind], _describe_placement(effects.pods)
+        miss = _UNCOUNTED[effects.kind]
+        paths = _describe_connections(effects) or _describe_placement(effects.pods)
     else:
         traffic = Traffic(effects.scope, effects.ledger, status)
         miss, paths = _Case(effects, traffic, status).miss(), traffic.describe()
@@ -167,6 +179,24 @@ def describe_miss(effects: Effects, status: ClusterStatus) -> str:
         return ""
     heading = f"the fault '{effects.text}' had no effect: {miss.reason}."
     return "\n".join((heading, *paths, *effects.remarks, f"{miss.remedy}.", OPT_OUT))
+
+
+def _describe_connections(effects: Effects) -> list[str]:
+    """Return the lines that name the established connections of the test's pods."""
+    names = {
+        each["ip"]: f"pod {key_of(pod)} on {pod['spec']['nodeName']}"
+        for pod in effects.pods
+        if is_users(key_of(pod)) and not (has_ended(pod) or pod["spec"].get("hostNetwork"))
+        for each in dig(pod, "status", "podIPs") or ()
+    }
+    texts = [
+        f"{names.get(client, client)} → {names.get(server, server)} (TCP port {port})"
+        for client, server, port in effects.connections
+        if client in names or server in names
+    ]
+    return (
+        ["The test's pods have these connections:", *listed(texts, "connection")] if texts else []
+    )
 
 
 def _describe_placement(pods: Sequence[Pod]) -> list[str]:
@@ -195,7 +225,9 @@ class _Case:
         self._traffic = traffic
         self._status = status
         self._fault = traffic.fault
-        self._paths = traffic.paths
+        self._choices = Choices(traffic, effects.endpoints, status)
+        self._paths = self._choices.taken
+        self._possible_paths = [*self._paths, *self._choices.alternatives]
         self._pods = [each for each in effects.pods if not has_ended(each)]
         # The sockets of a pod on its node's network can look like those of daemons.
         self._counts_cluster = not effects.has_programs or any(
@@ -216,18 +248,23 @@ class _Case:
         return self._of_incident(first) if isinstance(first, Incident) else self._of_link()
 
     def _missed(self, reason: str, remedy: str) -> Miss:
-        return Miss(reason, remedy if self._paths else _SEND_TRAFFIC)
+        return Miss(reason, self._explained(remedy) if self._traffic.paths else _SEND_TRAFFIC)
+
+    def _explained(self, remedy: str) -> str:
+        return f"{remedy}.\n{_LOOKUPS}" if self._choices.has_ignored_lookups else remedy
 
     def _of_link(self) -> Miss | None:
         effects, fault, impairment = self._effects, self._fault, self._fault.impairment
         count = effects.ledger.count(fault)
-        packets = count.packets or 0
+        lookups = effects.ledger.lookups(fault)
+        ignored = 0 if any(each.is_dns for each in self._paths) else lookups
+        packets = (count.packets or 0) - ignored
         is_noticeable = not packets or impairment.chance >= MIN_EXPECTED
         if not effects.has_programs and is_noticeable and self._carries_cluster_traffic():
             return None
         if self._has_failed_probes() or self._has_isolated_pods():
             return None
-        is_active = self._has_matched_activity(packets)
+        is_active = lookups > ignored or self._has_matched_activity(packets)
         if not is_active:
             packets = 0
         if self._counts_cluster:
@@ -241,6 +278,9 @@ class _Case:
             return miss
         remedies = link_remedies(fault, self._traffic.main_paths)
         remedy = next(remedies, "Name the pods or nodes of one of those paths")
+        if ignored:
+            idle = " and the packets of idle connections" * (count.packets != ignored)
+            return self._missed(f"it matched only DNS lookups{idle}", remedy)
         if count.packets:
             return self._missed("it matched only the packets of idle connections", remedy)
         return self._missed("it matched none of the test's packets", remedy)
@@ -296,14 +336,19 @@ class _Case:
         if self._may_lack_addresses() or any(map(self._traffic.lacks_backend, paths)):
             return True
         has_loss = bool(impairment.loss or impairment.mtu)
+        if impairment.chance or impairment.mtu < self._largest_sent() + MAX_TUNNEL_BYTES:
+            paths = self._possible_paths
         return any(
             self._is_between_sides(each) or (has_loss and self._traffic.is_relayed(each))
             for each in paths
         )
 
+    def _largest_sent(self) -> int:
+        return max((each["largest_sent"] for each in self._traffic.tallies), default=0)
+
     def _may_lack_addresses(self) -> bool:
         """Return whether another fault may have kept the programs from resolving their names."""
-        paths = self._paths
+        paths = self._traffic.paths
         return bool(self._effects.others and paths) and all(each.is_dns for each in paths)
 
     def _is_between_sides(self, path: Path) -> bool:
@@ -311,7 +356,7 @@ class _Case:
         flow = path.flow
         if self._fault.impairment.port not in (0, flow["port"], flow["dialed_port"]):
             return False
-        if flow["protocol"] != "UDP":
+        if flow["protocol"] != "UDP" or path.is_dns:
             return path.forward or path.backward
         return path.forward or (path.backward and (flow["is_reply"] or bool(self._effects.others)))
 
@@ -373,10 +418,10 @@ class _Case:
         )
 
     def _of_pods(self, process: ProcessFault) -> Miss | None:
-        if self._counts_cluster and (not self._paths or self._has_probes()):
+        if self._counts_cluster and (not self._traffic.paths or self._has_probes()):
             return None
-        is_reached = any(map(self._is_between_sides, self._paths)) or self._may_be_hidden()
-        if is_reached or self._has_failed_probes():
+        is_reached = any(map(self._is_between_sides, self._possible_paths))
+        if is_reached or self._may_be_hidden() or self._has_failed_probes():
             return None
         remedy = "Name the pod of one of those paths; a pooled connection stays with one replica"
         if process.kind == SLOW:
@@ -386,9 +431,9 @@ class _Case:
         return self._missed("its pods had no work, and received no request", remedy)
 
     def _of_dns(self) -> Miss | None:
-        if any(each.is_dns for each in self._paths):
+        if any(each.is_dns for each in self._traffic.paths):
             return None
-        if not self._effects.has_programs and not self._paths:
+        if not self._effects.has_programs and not self._traffic.paths:
             return None
         return self._missed(
             "no name was looked up",
@@ -402,7 +447,7 @@ class _Case:
             return True
         return self._may_be_hidden() or any(
             not named.isdisjoint(each.machines) or self._traffic.is_relayed(each)
-            for each in self._paths
+            for each in self._possible_paths
         )
 
     def _of_machines(self, process: ProcessFault) -> Miss | None:
@@ -414,16 +459,18 @@ class _Case:
             reason = "it held up none of the test's programs and packets"
             return None if self._has_held_up(pods) else self._missed(reason, remedy)
         reason = "it killed none of the test's programs, and stopped none of its packets"
-        return None if pods else Miss(reason, "Name a node that runs the test's pods")
+        return (
+            None if pods else Miss(reason, self._explained("Name a node that runs the test's pods"))
+        )
 
     def _of_setting(self) -> Miss | None:
         effects = self._effects
         if not self._uses_machines():
             remedy = "Name a node of one of those paths, or place the pods with node="
             return self._missed(f"none of the test's packets passed {effects.node}", remedy)
-        largest = max((each["largest_sent"] for each in self._traffic.tallies), default=0)
+        largest = self._largest_sent()
         fits = largest + MAX_TUNNEL_BYTES <= min(effects.mtu, DEFAULT_MTU)
-        if fits and not self._counts_cluster and self._paths:
+        if fits and not self._counts_cluster and self._traffic.paths:
             reason = f"the longest of the test's packets had only {largest} bytes"
             return Miss(reason, "Lower the size, or send more data at a time")
         return None

@@ -36,6 +36,7 @@ from podwire.emulator.net.faults import (
     LATER_NODES,
     MACHINE,
     POD,
+    SERVICE,
     SLOW,
     SPEAKER,
     Impairment,
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.node_base.fault_store import Faults, FaultStore
+    from podwire.cluster.faults.endpoints import Endpoints
     from podwire.cluster.faults.replica_numbers import ReplicaNumbers
     from podwire.cluster.faults.targets import Listings, ListObjects
     from podwire.emulator.base.fault_kinds import FaultKind
@@ -134,6 +136,12 @@ class Planner:
                 if node and name == target.name:
                     found += await self._resolver.pods_on(node)
         return found
+
+    async def endpoints(self) -> Endpoints:
+        """Return all Services and pods; while the API server is down, those seen last."""
+        from podwire.cluster.faults.endpoints import Endpoints
+
+        return Endpoints(await self._resolver.objects(SERVICE), await self._resolver.objects(POD))
 
     def check_reachable(self, name: str) -> None:
         """Raise PodwireError if the name is that of a node or server on a lost machine."""

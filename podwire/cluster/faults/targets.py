@@ -136,7 +136,7 @@ class Resolver:
         workload, number = replica
         if workload.kind == "statefulset":
             return [Target(POD, f"{workload.name}-{number}", workload.namespace)]
-        await self._list(POD)
+        await self.objects(POD)
         pods = self.replicas.pods_of(workload)
         return [Target(POD, pods[number], workload.namespace)] if number < len(pods) else []
 
@@ -145,7 +145,7 @@ class Resolver:
         with contextlib.suppress(PodwireError, OSError):
             async with asyncio.timeout(LIST_TIMEOUT_S):
                 for kind in (POD, SERVICE, *_TEMPLATE_KINDS):
-                    await self._list(kind)
+                    await self.objects(kind)
 
     async def resolve(self, name: str, namespace: str, port: int = 0) -> Target:
         """Return the existing target that a name means; raises UsageError."""
@@ -170,13 +170,14 @@ class Resolver:
         """Return the pods that match a target now."""
         service = await self._get(target) if target.kind == SERVICE else None
         selector = None if service is None else service["spec"].get("selector")
-        return [pod for pod in await self._list(POD) if matches(target, pod, lambda _: selector)]
+        return [pod for pod in await self.objects(POD) if matches(target, pod, lambda _: selector)]
 
     async def pods_on(self, node: str) -> list[Mapping[str, Any]]:
         """Return the pods that are bound to the Node object with this name."""
-        return [pod for pod in await self._list(POD) if pod["spec"].get("nodeName") == node]
+        return [pod for pod in await self.objects(POD) if pod["spec"].get("nodeName") == node]
 
-    async def _list(self, kind: str) -> Sequence[Mapping[str, Any]]:
+    async def objects(self, kind: str) -> Sequence[Mapping[str, Any]]:
+        """Return all objects of a kind; while the API server is down, those seen last."""
         if kind not in self._listed:
             if kind not in self.remembered:
                 await self._refresh(kind)
@@ -195,7 +196,7 @@ class Resolver:
             self.replicas.update(self.remembered[kind])
 
     async def _get(self, target: Target) -> Mapping[str, Any] | None:
-        found = await self._list(target.kind)
+        found = await self.objects(target.kind)
         return next((each for each in found if _key(each) == (target.namespace, target.name)), None)
 
     async def exists(self, target: Target) -> bool:
@@ -203,7 +204,9 @@ class Resolver:
         if target.kind != SELECTOR:
             return await self._get(target) is not None or await self.is_kept_running(target)
         for kind in (POD, *_TEMPLATE_KINDS):
-            if any(matches(target, _pod_of(each), _no_selector) for each in await self._list(kind)):
+            if any(
+                matches(target, _pod_of(each), _no_selector) for each in await self.objects(kind)
+            ):
                 return True
         return False
 
@@ -233,7 +236,7 @@ class Resolver:
                     f"link: {name} forwards port {port} to port {ports[port]} of its pods; "
                     f"select port {ports[port]}"
                 )
-        for pod in await self._list(POD):
+        for pod in await self.objects(POD):
             if pod["spec"].get("hostNetwork") and matches(target, pod, lambda _: spec["selector"]):
                 which = name if target.kind == POD else pod["metadata"]["name"]
                 raise UsageError(
@@ -254,7 +257,7 @@ class Resolver:
         if target.kind == SELECTOR:
             known = [
                 _qualified(namespace, f"{key}={value}")
-                for pod in await self._list(POD)
+                for pod in await self.objects(POD)
                 for namespace, _ in [_key(pod)]
                 for key, value in (pod["metadata"].get("labels") or {}).items()
             ]
@@ -267,7 +270,7 @@ class Resolver:
             return (
                 f"{target.kind} {target.name!r} not found in namespace {target.namespace!r}{hint}"
             )
-        pods = [_key(pod) for pod in await self._list(POD)]
+        pods = [_key(pod) for pod in await self.objects(POD)]
         # The pods of a workload have its name as a prefix.
         like = [
             f"{namespace}/{own}"
@@ -286,7 +289,7 @@ class Resolver:
         return f"unknown name {name!r} (available: {available([*self._machines, *programs])}){hint}"
 
     async def _names(self, kind: str) -> list[str]:
-        keys = map(_key, await self._list(kind))
+        keys = map(_key, await self.objects(kind))
         return [_qualified(namespace, f"{kind}/{name}") for namespace, name in keys]
 
 

@@ -9,12 +9,13 @@ import ipaddress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.host.control.fault_tallies import DNS_PORT
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.faults import MACHINE, machine
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from podwire.cluster.faults.counts import Ledger
     from podwire.emulator.host.control.fault_tallies import SentFlow
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 
 # The paths that a description names.
 MAX_PATHS: Final = 3
-_DNS_PORT: Final = 53
 _NODE_PORTS: Final = range(30000, 32768)
 
 
@@ -50,7 +50,7 @@ class Path(NamedTuple):
     @property
     def is_dns(self) -> bool:
         """Whether it is a DNS query."""
-        return self.flow["dialed_port"] == _DNS_PORT
+        return self.flow["dialed_port"] == DNS_PORT
 
     @property
     def is_translated(self) -> bool:
@@ -125,6 +125,10 @@ class Traffic:
             flow, client, server, self.fault.affects(*ends), self.fault.affects(*ends[::-1])
         )
 
+    def as_dialed(self, path: Path) -> Path:
+        """Return a path with the server that its client has dialed."""
+        return path._replace(server=self._end(path.flow["dialed"]))
+
     def is_known(self, restarted: Collection[str] = ()) -> bool:
         """Return whether all working machines but the ``restarted`` have reported all flows."""
         latest = self._ledger.latest
@@ -157,36 +161,44 @@ class Traffic:
 
     def describe(self) -> list[str]:
         """Return the lines that say where the traffic went."""
-        texts = [*dict.fromkeys(map(str, self.main_paths))]
-        if not texts:
-            return ["The test's programs and commands sent nothing while it was active."]
-        lines = [
-            "The test's traffic took these paths:",
-            *(f"  {each}" for each in texts[:MAX_PATHS]),
-        ]
-        if len(texts) > MAX_PATHS:
-            lines.append(f"  and {counted(len(texts) - MAX_PATHS, 'more path')}")
-        return lines
+        if not self.paths:
+            return ["The test's programs and commands sent no requests while it was active."]
+        return ["The test's traffic took these paths:", *listed(map(str, self.main_paths), "path")]
+
+
+def listed(texts: Iterable[str], noun: str) -> list[str]:
+    """Return the indented lines for the first few different paths or connections."""
+    lines = [f"  {each}" for each in dict.fromkeys(texts)]
+    if len(lines) > MAX_PATHS:
+        lines[MAX_PATHS:] = [f"  and {counted(len(lines) - MAX_PATHS, f'more {noun}')}"]
+    return lines
 
 
 def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, SentFlow]]:
     """Keep one view of each flow: the client's, after NAT, unless only the server has one."""
     requests = [(name, flow) for name, flow in flows if not flow["is_reply"]]
-    translated = {_dialed(flow) for _, flow in requests if flow["dialed"] != flow["server"]}
+    translated = {(name, _dialed(flow)) for name, flow in flows if flow["dialed"] != flow["server"]}
     requests = [
         (name, flow)
         for name, flow in requests
-        if flow["dialed"] != flow["server"] or _dialed(flow) not in translated
+        if flow["dialed"] != flow["server"] or (name, _dialed(flow)) not in translated
     ]
     servers = {(flow["server"], flow["port"]) for _, flow in requests}
-    replies = (each for each in flows if each[1]["is_reply"])
-    return requests + [
-        each for each in replies if (each[1]["server"], each[1]["port"]) not in servers
+    unseen = translated - {(name, _dialed(flow)) for name, flow in requests}
+    unseen &= {(name, _dialed(flow)) for name, flow in flows if not flow["is_reply"]}
+    kept = requests + [
+        (name, flow)
+        for name, flow in flows
+        if flow["is_reply"]
+        and ((flow["server"], flow["port"]) not in servers or (name, _dialed(flow)) in unseen)
     ]
+    # A first packet that waits for ARP is seen before NAT.
+    opened = {_dialed(flow) for _, flow in flows if flow["is_new"]}
+    return [(name, flow | {"is_new": _dialed(flow) in opened}) for name, flow in kept]
 
 
-def _dialed(flow: SentFlow) -> tuple[str, str, int, bool]:
-    return flow["client"], flow["dialed"], flow["dialed_port"], flow["is_probe"]
+def _dialed(flow: SentFlow) -> tuple[str, str, int, bool, str]:
+    return flow["client"], flow["dialed"], flow["dialed_port"], flow["is_probe"], flow["hostname"]
 
 
 def link_remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:

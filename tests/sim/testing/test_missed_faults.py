@@ -199,8 +199,8 @@ MISPLACED = {
     node_port: ("shop on node-0 → node-2 (TCP port 30080)", "node-2 itself → pod default/bank"),
     idle_node: ("node-2 ↔ all others delays", SHOP_TO_BANK),
     scheduled: ("'default/near ↔ default/bank is cut'", SHOP_TO_BANK),
-    scheduled_too_late: ("at 5 s, the fault", "sent nothing"),
-    scheduled_too_early: ("at 0 s, the fault", "sent nothing"),
+    scheduled_too_late: ("at 5 s, the fault", "sent no requests"),
+    scheduled_too_early: ("at 0 s, the fault", "sent no requests"),
     never_began: ("at 5 s, the fault 'cut shop bank' never began",),
     masqueraded: ("A NodePort masquerades its client",),
     pod_calls_api: ("pod default/shop on node-0 → controlplane",),
@@ -266,7 +266,7 @@ def test_settings_that_leave_the_packets_alone_fail(sides: tuple[str, str]) -> N
         with missing("the longest had only", SHOP_TO_BANK):
             async with cluster.impair(*sides, mtu=1400):
                 assert await fetch(cluster)
-        with missing("sent nothing", "await them"):
+        with missing("sent no requests", "await them"):
             async with cluster.cut(*sides):
                 await asyncio.sleep(1)
         hits: list[dict[str, Any]] = [
@@ -335,7 +335,7 @@ def test_exec_probes_are_not_the_tests_traffic(command: str) -> None:
         }
         await cluster.apply([probed])
         await cluster.wait("pod/probed")
-        with missing("sent nothing"):
+        with missing("sent no requests"):
             async with cluster.impair("node-0", "node-1", delay="1ms") as delay:
                 await asyncio.sleep(10)
         assert delay.packets == 0

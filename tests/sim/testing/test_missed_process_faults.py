@@ -84,7 +84,7 @@ def test_a_fault_beside_the_traffic_fails() -> None:
                 async with block:
                     assert await fetch(http)
         assert await fetch(http)
-        with missing("sent nothing"):
+        with missing("sent no requests"):
             async with cluster.hang("bank"):
                 await asyncio.sleep(1)
 
@@ -93,7 +93,7 @@ def test_a_fault_beside_the_traffic_fails() -> None:
 
 def test_a_retransmission_is_an_effect_only_if_its_data_has_not_arrived() -> None:
     async def test(cluster: podwire.Cluster, http: aiohttp.ClientSession) -> None:
-        with missing("sent nothing"):
+        with missing("sent no requests"):
             async with cluster.cut("client", "bank"):
                 await asyncio.sleep(1)
         await asyncio.sleep(5)  # the server gets its ACK
@@ -214,7 +214,7 @@ def test_without_programs_the_clusters_traffic_counts(network: str) -> None:
                 async with block:
                     await asyncio.sleep(1)
             # Flannel's nodes send each other nothing.
-            with missing("sent nothing") if network == "flannel" else contextlib.nullcontext():
+            with missing("sent no requests") if network == "flannel" else contextlib.nullcontext():
                 async with cluster.cut("node-0", "node-1"):
                     await asyncio.sleep(1)
             async with cluster.cut("node-0", "node-1"):
