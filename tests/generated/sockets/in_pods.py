@@ -64,7 +64,8 @@ class _Pods:
         await enter(serve(_echo, name="echo", port=PORT))
         await enter(serve(self._release_barriers, name="barrier"))
         for name in PEERS:
-            await enter(serve(self._work, name=name, replicas=count))
+            # A rejected call is an event, which is compared like all others.
+            await enter(serve(self._work, name=name, replicas=count, may_fail=podwire.UsageError))
 
     async def _work(self) -> None:
         jobs = self._jobs[socket.gethostname()]
