@@ -131,5 +131,5 @@ def test_a_synchronous_cluster_has_the_same_topology_and_events() -> None:
         topology, stream = cluster.topology(), cluster.events()
         assert topology.delay_s(*cluster.nodes) == 0.001
         assert next(stream) == podwire.Snapshot(topology)
-        with cluster.cut(*cluster.clients, "node-0"):
+        with cluster.cut(*cluster.clients, "node-0", may_miss=True):
             assert str(next(stream)) == "fault added: client-0 ↔ node-0 is cut"

@@ -34,11 +34,11 @@ def test_requests_through_the_hosts_entrance_miss_a_cut_of_the_client() -> None:
         cluster.until(lambda: cluster.trace("client", "web:80"))
         url = cluster.url("web")
         with (
-            pytest.warns(RuntimeWarning, match="matched none") as shown,
+            pytest.raises(AssertionError, match="matched none") as missed,
             cluster.cut("client", "web"),
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as response,
         ):
             assert response.status == 200
-    [text] = [str(each.message) for each in shown]
+    text = str(missed.value)
     assert "the host, through its entrance on node-0 → pod default/web on node-1" in text
     assert "url()" in text

@@ -77,7 +77,7 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
     assert await seconds("client", "namelookup") < 0.5
 
     outside = "172.17.4.202:10256/healthz"
-    with pytest.warns(RuntimeWarning, match="no effect on node-0: .* without --random-fully"):
+    with pytest.raises(AssertionError, match="no effect on node-0: .* without --random-fully"):
         async with cluster.incident("snat-race", "node-0", probability=50):
             assert max([await seconds("client", "connect", outside) for _ in range(ATTEMPTS)]) < 0.5
     await sh("node-0", "iptables -t nat -I POSTROUTING -p tcp --dport 10256 -j MASQUERADE")
@@ -141,8 +141,10 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False, ip_family="dual")
-async def test_an_ipv6_rule_permits_the_snat_race(podwire_cluster: Cluster, recwarn) -> None:
+async def test_an_ipv6_rule_permits_the_snat_race(podwire_cluster: Cluster) -> None:
     rule = "-t nat -I POSTROUTING -p udp -j MASQUERADE"
     await podwire_cluster.exec("node-0", "ip6tables", *rule.split(), check=True)
-    async with podwire_cluster.incident("snat-race"):
-        assert not recwarn.list
+    with pytest.raises(AssertionError, match="no packet could trigger it") as missed:
+        async with podwire_cluster.incident("snat-race"):
+            pass
+    assert "currently has no effect" not in str(missed.value)
