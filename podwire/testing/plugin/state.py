@@ -177,9 +177,12 @@ def run_state(config: pytest.Config) -> RunState:
 
 
 def uses_cluster(node: object) -> bool:
-    """Return whether a node of pytest is a test that requests one of ``CLUSTER_FIXTURES``."""
+    """Return whether a node of pytest is a test that requests one of ``CLUSTER_FIXTURES``.
+
+    The user may replace those of a cluster, but ``podwire_session`` is also a name for a client.
+    """
     names = CLUSTER_FIXTURES.intersection(getattr(node, "fixturenames", ()))
-    return any(requests_fixture(node, name) for name in names)
+    return any(name != "podwire_session" or requests_fixture(node, name) for name in names)
 
 
 def requests_fixture(item: Any, name: str) -> bool:
