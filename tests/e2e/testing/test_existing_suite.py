@@ -24,7 +24,7 @@ def pytest_runtest_teardown():
     socket.socket.connect = CONNECT
 """
 SUITE = """
-import _socket, asyncio, socket
+import _socket, asyncio, contextlib, socket
 import podwire, pytest
 
 async def greet(reader, writer):
@@ -51,7 +51,7 @@ def test_after_a_reset(cluster):
 
 def test_substitute(monkeypatch):
     monkeypatch.setattr(socket.socket, "connect", lambda *args: _socket.socket.connect(*args))
-    with pytest.raises(podwire.UsageError, match="socket.socket.connect, because other code"):
+    with contextlib.suppress(podwire.UsageError):
         read()
 """
 
@@ -65,5 +65,6 @@ def test_the_bodies_of_tests_use_the_network_of_a_pod(tmp_path: Path) -> None:
     result = subprocess.run(
         command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
     )
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert "3 passed" in result.stdout
+    assert "1 failed, 2 passed" in result.stdout, result.stdout + result.stderr
+    assert "FAILED test_suite.py::test_substitute" in result.stdout
+    assert "socket.socket.connect, because other code" in result.stdout

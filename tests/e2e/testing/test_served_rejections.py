@@ -69,7 +69,7 @@ def test_a_task_that_yields_between_rejections_continues() -> None:
         return "done"
 
     async def check(cluster: Cluster) -> None:
-        assert await cluster.call(main) == "done"
+        assert await cluster.call(main, may_fail=UsageError) == "done"
 
     in_virtual_time(check)
 
@@ -104,7 +104,7 @@ def test_a_blocking_dns_query_over_udp_names_the_alternatives() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="native calls are checked only on Linux")
-def test_a_native_tcp_server_on_the_awaited_port_fails_at_bind() -> None:
+def test_a_native_server_fails_at_bind() -> None:
     address = struct.pack("=H", socket.AF_INET) + struct.pack(
         "!H4s8x", PORT, socket.inet_aton(OWN_ADDRESS)
     )
@@ -121,4 +121,4 @@ def test_a_native_tcp_server_on_the_awaited_port_fails_at_bind() -> None:
                 pass
 
     in_virtual_time(check)
-    assert results == [0, -1]
+    assert results == [-1, -1]

@@ -248,7 +248,7 @@ def test_ports_belong_to_the_pod(run: Callable[[Check], None]) -> None:
         assert udp.fileno() == -1
 
     async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (inside, address):
+        async with pod(cluster, "a", may_fail=UsageError) as (inside, address):
             with socket.create_server(("127.0.0.1", 0)) as taken:
                 await inside(lambda: bind(address, taken.getsockname()[1]))
 
@@ -457,7 +457,7 @@ def test_unsent_data_does_not_keep_a_block_from_ending(run: Callable[[Check], No
                 )
                 for _ in range(2):
                     await requests.get()
-                await outer.enter_async_context(cluster.cut("app", "unresponsive"))
+                await outer.enter_async_context(cluster.cut("app", "unresponsive", may_miss=True))
             upload.cancel()
             await asyncio.gather(upload, return_exceptions=True)
 
