@@ -54,7 +54,7 @@ TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 SPEAKERS = "ConfigMap/kube-system/metallb-speakers"
 # The lease of a real API server is named after its host, and deleted when it has expired.
 REPLACED = (SPEAKERS, "Lease.coordination.k8s.io/kube-system/apiserver-")
-# Each start registers Podwire's webhooks for the kinds that its version knows.
+# Each start registers the webhooks of its version, for the kinds that this version knows.
 OWN_WEBHOOKS = "ValidatingWebhookConfiguration.admissionregistration.k8s.io/podwire"
 POD_SUBNETS = "podwire.dev/pod-subnets"
 CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
@@ -154,7 +154,12 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
                 spec = before[place]["spec"]
                 before[place] = {"spec": {key: spec[key] for key in ("cidr", "affinity")}}
         subnets = take_calico_subnets(folder, before)
-        changed = lacks(objects(kubectl, is_real=folder.name == "real"), before)
+        now = objects(kubectl, is_real=folder.name == "real")
+        if OWN_WEBHOOKS in before:
+            by_name = {each["name"]: each for each in now[OWN_WEBHOOKS]["webhooks"]}
+            stored = before[OWN_WEBHOOKS]["webhooks"]
+            now[OWN_WEBHOOKS]["webhooks"] = [by_name[each["name"]] for each in stored]
+        changed = lacks(now, before)
         lost = [each for each in changed if not any(part in each for part in ADDRESSES)]
         assert not lost, "\n".join(lost)
         kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
