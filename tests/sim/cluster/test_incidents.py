@@ -77,7 +77,7 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
     assert await seconds("client", "namelookup") < 0.5
 
     outside = "172.17.4.202:10256/healthz"
-    with pytest.raises(AssertionError, match="no effect on node-0: .* without --random-fully"):
+    with pytest.raises(AssertionError, match=r"no effect on node-0: .* without --random-fully"):
         async with cluster.incident("snat-race", "node-0", probability=50):
             assert max([await seconds("client", "connect", outside) for _ in range(ATTEMPTS)]) < 0.5
     await sh("node-0", "iptables -t nat -I POSTROUTING -p tcp --dport 10256 -j MASQUERADE")
