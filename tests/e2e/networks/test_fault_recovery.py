@@ -42,7 +42,7 @@ async def reset_a_connection(cluster: Cluster) -> None:
             await response.read()
         # The session keeps its connection open.
         assert await cluster.reset("client", "w1") == 1
-        assert await cluster.reset("client", "w1") == 0
+        assert await cluster.reset("client", "w1", may_miss=True) == 0
 
 
 @pytest.mark.parametrize(

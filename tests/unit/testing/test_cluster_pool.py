@@ -9,6 +9,7 @@ import pytest
 from podwire.emulator.base.errors import PodwireError
 from podwire.testing import cluster_pool
 from podwire.testing.cluster_pool import ClusterPool
+from podwire.testing.serving.supervision import Supervision
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,6 +23,7 @@ class Recorded:
 
     def __init__(self, **settings: Any) -> None:
         self.name = f"{len({word.split()[0] for word in self.told})}:{settings.get('nodes')}"
+        self._supervision = Supervision()
         self._tell("made")
 
     def _tell(self, what: str) -> None:

@@ -30,9 +30,10 @@ TEST_API = (
 # Attributes that libraries let their users set, and two private ones that are Podwire's.
 OPEN_ATTRIBUTES = {
     *("verify_flags", "verify_code", "verify_message", "library", "reason"),  # ssl
-    *("obj", "sections", "kind_bin", "inner_test"),  # pytest, its options and Hypothesis
+    *("obj", "sections", "kind_bin", "tbstyle", "inner_test"),  # pytest, its options and Hypothesis
     *("text_factory", "isolation_level"),  # sqlite3
     "tempdir",  # tempfile
+    *("__cause__", "__traceback__"),  # exceptions
     *("_podwire_clock", "_chaos"),
 }
 
