@@ -116,6 +116,18 @@ def test_local_tools_and_allowed_programs_run(run: Callable[[Check], None]) -> N
     run(check)
 
 
+def test_an_allowed_program_lacks_the_variables_of_other_pods() -> None:
+    async def echo(variables: dict[str, str]) -> bytes:
+        os.environ.update(variables)
+        return await asyncio.to_thread(subprocess.check_output, "echo $SHOP_MODE", shell=True)
+
+    async def check(cluster: Cluster) -> None:
+        assert await cluster.call(echo, {"SHOP_MODE": "set"}, allow_programs=["sh"]) == b"set\n"
+        assert await cluster.call(echo, {}, allow_programs=["sh"]) == b"\n"
+
+    in_virtual_time(check, dns=False)
+
+
 async def test_asyncio_starts_an_allowed_program_in_real_time(running: Cluster) -> None:
     async def start() -> int:
         return await (await asyncio.create_subprocess_exec("sh", "-c", "exit 3")).wait()

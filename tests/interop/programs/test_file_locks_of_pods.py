@@ -13,7 +13,6 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from podwire.testing.serving.environment import ENVIRONMENT
 from podwire.testing.serving.files import locks
 from tests.support.bare_pods import start
 
@@ -137,13 +136,3 @@ def test_pods_get_the_same_results_as_processes(
         os.close(number)
     assert actual == expected
     assert not locks._FILES
-
-
-def test_a_subprocess_inherits_the_variables_that_its_pod_has_set(start: Start) -> None:
-    one, other = start("one"), start("other")
-    with ENVIRONMENT.installed():
-        one(os.environ.update, PODWIRE_MINE="set")
-        found = [
-            pod(subprocess.check_output, "echo $PODWIRE_MINE", shell=True) for pod in (one, other)
-        ]
-    assert found == [b"set\n", b"\n"]
