@@ -88,7 +88,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
     controllers = (CONTROLLERS,)
     enforces_policies = True
     rules = (
-        {"apiGroups": [""], "resources": ["namespaces"], "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["namespaces", "nodes"], "verbs": ["get"]},
         # The CNI plugin writes down a pod's address.
         {"apiGroups": [""], "resources": ["pods", "pods/status"], "verbs": ["patch"]},
         # confd announces the addresses of Services.

@@ -32,6 +32,8 @@ class ApiServerBehavior(NamedTuple):
     beta_versions: tuple[tuple[str, tuple[str, ...]], ...] = ()
     # 1.5 and 1.11: proxy paths also begin with /api/v1/proxy.
     has_proxy_prefix: bool = False
+    # Not 1.5 and 1.11, whose --authorization-mode is AlwaysAllow unless an installer sets it.
+    has_default_rbac: bool = True
 
 
 class ControllerBehavior(NamedTuple):
@@ -195,6 +197,7 @@ KUBEADM_2018: Final = Era(
             ("apps/v1beta1", ("Deployment", "StatefulSet")),
         ),
         has_proxy_prefix=True,
+        has_default_rbac=False,
     ),
     ControllerBehavior(template_hash="number", creates_token_secrets=True, has_ingress=False),
     KubeletBehavior(
@@ -238,6 +241,7 @@ COREOS_2017: Final = Era(
         ),
         beta_versions=(_EXTENSIONS, ("apps/v1beta1", ("StatefulSet",))),
         has_proxy_prefix=True,
+        has_default_rbac=False,
     ),
     KUBEADM_2018.controllers._replace(template_hash="adler"),
     KubeletBehavior(

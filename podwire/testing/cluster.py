@@ -42,7 +42,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     is the number of nodes (default 3), ``network`` the pod network (default ``"flannel"``), and
     ``era`` the period of the emulated node software
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
-    ``rbac=True`` enforces roles and bindings.  ``system_pods=True`` runs kube-proxy and the
+    ``rbac=False`` lets every service account do everything, as the two old eras do by default.
+    ``system_pods=True`` runs kube-proxy and the
     network's daemons as DaemonSets.  ``install_network=False`` implies that, and leaves the nodes
     NotReady until the test applies the manifest of flannel or Calico.  ``ip_family`` is ``"ipv4"``,
     the default, ``"dual"`` or ``"ipv6"``.
@@ -98,7 +99,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
         era: str | None = None,
         ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
         dns: bool = True,
-        rbac: bool = False,
+        rbac: bool | None = None,
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
         racks: int | Sequence[str | Mapping[str, Any]] | None = None,
@@ -120,7 +121,7 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
             era=era,
             ip_family=ip_family,
             dns=None if dns else False,
-            rbac=bool(rbac),
+            rbac=None if rbac is None else bool(rbac),
             clients=clients,
             zones=zones,
             racks=racks,

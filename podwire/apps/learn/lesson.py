@@ -292,7 +292,8 @@ def _cluster(value: Any) -> tuple[str, ClusterSpec]:
     fields.number("nodes", 3, 1, MAX_MACHINES)
     fields.text("network", "")
     fields.number("clients", 0, 0, MAX_MACHINES)
-    text = json.dumps(value, default=str, skipkeys=True)
+    # A lesson's file has no version, so these defaults cannot follow those of the cluster file.
+    text = json.dumps({"rbac": False, **value}, default=str, skipkeys=True)
     try:
         spec = load_spec(text)
     except UsageError as error:

@@ -121,8 +121,10 @@ class ClusterSpec:
     # What Kubernetes calls its nodes, one of NODE_NAMES.
     node_names: str = field(default="hostname", metadata=_fixed("nodeNames"))
     timings: Timings = field(default=DEFAULT_TIMINGS, metadata=_fixed("timings"))
-    # The API server authorizes requests with RBAC.
-    rbac: bool = False
+    # False: a binding gives every authenticated user all permissions.
+    rbac: bool = True
+    # Neither the file nor an option sets ``rbac``, so a cluster that was stored without stays so.
+    is_rbac_implied: bool = True
     # What Services of type LoadBalancer get their addresses from.
     balancer_pool: Prefix | None = None
     # Where images come from that are not built in: "local" for loaded ones, "registry" for
@@ -351,7 +353,6 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         is_open=top.boolean("open", default=False) or options.is_open,
         node_names=top.choice("nodeNames", "hostname", NODE_NAMES),
         timings=read_timings(top.overridden("timings", options.timings)),
-        rbac=top.boolean("rbac", default=False) or options.rbac,
         system_pods=_has_system_pods(spec, top, options),
         kubernetes=read_kubernetes(top, options.kubernetes),
     )
@@ -359,8 +360,11 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
     era = find_era(options.era or era_in_file)
     if 6 in spec.families and not era.has_ipv6:
         raise UsageError(f"ipFamily: the era {era.name} has no IPv6; use ipv4, or era modern")
+    rbac_in_file = top.boolean("rbac", default=era.api_server.has_default_rbac)
     return replace(
         spec,
+        rbac=rbac_in_file if options.rbac is None else options.rbac,
+        is_rbac_implied=options.rbac is None and "rbac" not in top,
         image_source=images.source,
         host_paths=images.host_paths,
         has_stand_ins=images.has_stand_ins,

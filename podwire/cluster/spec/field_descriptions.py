@@ -140,7 +140,10 @@ DESCRIPTIONS: Final = {
         "With `false`, the nodes are NotReady until you apply the manifest of flannel or Calico. "
         "It implies `systemPods`."
     ),
-    "rbac": "Authorize API requests with Roles and RoleBindings.",
+    "rbac": (
+        "Limit API clients to their roles. With `false`, the default of the eras 2017 and 2018, a "
+        "binding lets every authenticated client do everything."
+    ),
     "dns": "Run cluster DNS.",
     "externalDNS": (
         "Resolve names outside the cluster: `true` for the host's resolver, or the address of "

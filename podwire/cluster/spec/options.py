@@ -43,7 +43,7 @@ class ClusterOptions(NamedTuple):
     is_open: bool = False
     dns: bool | None = None
     era: str | None = None
-    rbac: bool = False
+    rbac: bool | None = None
     control_traffic: str | None = None
     clients: int | None = None
     zones: int | Mapping[str, Any] | None = None
@@ -92,11 +92,21 @@ class Flag(NamedTuple):
     format: Callable[[Any], str] = str
     # The value that a switch gives to the option.
     switch_value: bool = True
+    # The switch also has the form --no-NAME, which gives the option the value False.
+    is_negatable: bool = False
 
     @property
     def is_switch(self) -> bool:
         """Whether the flag takes no argument."""
         return self.metavar is None and self.choices is None
+
+    def word(self, value: Any) -> str:
+        """Return the argument that gives the option a value other than its default."""
+        if not self.is_switch:
+            return f"{self.name}={self.format(value)}"
+        return (
+            f"--no-{self.name.removeprefix('--')}" if self.is_negatable and not value else self.name
+        )
 
 
 def _invalid(text: str, expected: str) -> Exception:
@@ -261,7 +271,9 @@ FLAGS: Final = {
     "dns": Flag("--no-dns", "do not run cluster DNS", switch_value=False),
     "rbac": Flag(
         "--rbac",
-        "enforce RBAC roles and bindings (default: authenticated clients may do everything)",
+        "enforce roles and bindings, or let every authenticated client do everything (default: the "
+        "cluster file's, or enforce them in the modern era)",
+        is_negatable=True,
     ),
     "system_pods": Flag(
         "--system-pods",
@@ -294,5 +306,5 @@ def to_flags(options: ClusterOptions) -> list[str]:
     words = []
     for name, flag in FLAGS.items():
         if (value := getattr(options, name)) != DEFAULTS[name]:
-            words.append(flag.name if flag.is_switch else f"{flag.name}={flag.format(value)}")
+            words.append(flag.word(value))
     return words

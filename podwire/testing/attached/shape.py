@@ -18,7 +18,14 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # A test cannot depend on these attributes of a cluster file.
-_INCIDENTAL: Final = ("name", "is_open", "etcd_endpoints", "etcd_access", "kubernetes")
+_INCIDENTAL: Final = (
+    "name",
+    "is_open",
+    "is_rbac_implied",
+    "etcd_endpoints",
+    "etcd_access",
+    "kubernetes",
+)
 # Messages name these without their values.
 _LONG_ARGUMENTS: Final = {"text": "the cluster file", "topology": "the topology"}
 

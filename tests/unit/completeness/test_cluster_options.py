@@ -35,7 +35,7 @@ SAMPLES: dict[str, Any] = {
     "is_open": True,
     "era": "2018",
     "dns": False,
-    "rbac": True,
+    "rbac": False,
     "system_pods": True,
     "install_network": False,
     "images": {"unknown": "stand-in"},

@@ -12,7 +12,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://web:8080
   kubectl describe networkpolicy protect-web
   kubectl get pods -o wide --show-labels
-cluster: {nodes: 2, network: calico}
+cluster: {nodes: 2, network: calico, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

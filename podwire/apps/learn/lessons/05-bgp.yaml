@@ -12,7 +12,7 @@ look: |
   kubectl get pods -o wide
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
   podwire exec node-0 -- ip route
-cluster: {nodes: 2, network: calico}
+cluster: {nodes: 2, network: calico, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

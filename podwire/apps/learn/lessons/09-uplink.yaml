@@ -13,7 +13,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
   podwire exec node-0 -- traceroute -n 172.20.1.11
   podwire exec tor-0 -- ip route
-cluster: {nodes: 2, racks: 2, network: calico}
+cluster: {nodes: 2, racks: 2, network: calico, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

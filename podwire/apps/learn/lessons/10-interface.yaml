@@ -16,6 +16,7 @@ cluster:
   nodes: 2
   network: flannel
   systemPods: true
+  rbac: true
   routers: [nat-0, nat-1]
   links:
   - {ends: [node-0, nat-0], cidr: 10.0.2.0/24}

@@ -5,7 +5,7 @@ scenario: |
 
   The cluster has three nodes. `podwire exec NODE -- COMMAND` runs a command on a node, as
   `ssh` would.
-cluster: {nodes: 3, network: calico}
+cluster: {nodes: 3, network: calico, rbac: true}
 setup:
 - kubectl: -n kube-system rollout status deployment coredns --timeout=100s
 settle: 15s

@@ -5,7 +5,7 @@ scenario: |
   install flannel, and follow the result from a lease to a packet.
 
   `podwire exec NODE -- COMMAND` runs a command on a node, as `ssh` would.
-cluster: {nodes: 2, installNetwork: false}
+cluster: {nodes: 2, installNetwork: false, rbac: true}
 setup:
 - kubectl: -n kube-system rollout status daemonset kube-proxy --timeout=100s
 settle: 20s
