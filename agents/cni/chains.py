@@ -65,7 +65,8 @@ class CniRuntime:
 
     ``network`` is the plugin of the cluster's pod network.  Its attribute ``conf_file`` is the path
     below ``root_dir`` of the configuration that it installs.  The plugin of another package may
-    lack it, and then needs no file.  ``shell(stdin=, stdout=, stderr=)`` returns the node's shell.
+    lack it, and then needs no file.  Its optional ``expect_pod()`` is called for each pod, also for
+    one that another plugin connects.  ``shell(stdin=, stdout=, stderr=)`` returns the node's shell.
     """
 
     def __init__(
@@ -219,6 +220,8 @@ class CniRuntime:
             raise CniError(NOT_INITIALIZED)
         if missing := self._missing_programs(conf):
             raise missing_plugin(missing[0])
+        if expect_pod := getattr(self._network, "expect_pod", None):
+            expect_pod()
         mappings = portmap.port_mappings(pod.obj)
         chain = Chain(Call(container_id, netns, conf, pod_args(pod.obj, container_id), mappings))
         kinds = [self._kind(each, conf) for each in conf.types]

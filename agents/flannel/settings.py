@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Self
 
 from podwire.agents.flannel.core.config import default_subnet_len
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, IfaceOptions
-from podwire.agents.pod_network import Network, require_subnets, same_number
+from podwire.agents.pod_network import added_policies, require_subnets, same_number
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
@@ -83,7 +83,7 @@ def _public_ips(fields: Fields) -> tuple[tuple[str, str], ...]:
 
 
 @dataclass(frozen=True)
-class FlannelNetworkSettings(Network):
+class FlannelNetworkSettings(added_policies.NetworkWithAddedPolicies):
     """flannel's settings; ``subnet_len`` is the prefix length of a node's subnet."""
 
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
@@ -107,7 +107,7 @@ class FlannelNetworkSettings(Network):
             "The time after which a subnet's lease expires unless its node renews it, from `2s` "
             "to `24h`."
         ),
-        "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
+        added_policies.FIELD: added_policies.DESCRIPTION,
         "iface": (
             "`--iface`: the name or address of the interface for traffic between nodes, or a list "
             "to try in order. The default is the interface of the default route."
@@ -127,7 +127,6 @@ class FlannelNetworkSettings(Network):
     backend: str
     # Node's address → the subnet that is kept for it (flannel's Documentation/reservations.md).
     reservations: Reservations = ()
-    network_policies: bool = False
     iface: IfaceOptions = DEFAULT_OPTIONS
     # Pairs of a node's name and its --public-ip.
     public_ips: tuple[tuple[str, str], ...] = ()
@@ -160,11 +159,18 @@ class FlannelNetworkSettings(Network):
         listed = fields.mapping("reservations")
         fields.declare("reservations", additionalProperties={"type": "string"})
         reservations = () if listed is None else read_reservations(listed, pod_cidr, subnet_len)
-        policies = fields.boolean("networkPolicies", default=False)
+        policies = fields.boolean(added_policies.FIELD, default=True)
         iface, public_ips = _iface_options(fields), _public_ips(fields)
         lease_s = fields.whole_seconds("leaseDuration", LEASE_S, MIN_LEASE_S, LEASE_S)
         return cls(
-            pod_cidr, subnet_len, backend, reservations, policies, iface, public_ips, lease_s
+            pod_cidr,
+            subnet_len,
+            backend,
+            reservations,
+            iface,
+            public_ips,
+            lease_s,
+            network_policies=policies,
         )
 
     def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:

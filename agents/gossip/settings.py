@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Self
 
 from podwire.agents.gossip import protocol_fields
 from podwire.agents.gossip.core.settings import PROFILES, GossipSettings
-from podwire.agents.pod_network import Network, require_subnets, same_number
+from podwire.agents.pod_network import added_policies, require_subnets, same_number
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ KEY_SIZES: Final = (16, 24, 32)
 
 
 @dataclass(frozen=True)
-class GossipNetworkSettings(Network):
+class GossipNetworkSettings(added_policies.NetworkWithAddedPolicies):
     """The settings of the gossip network.
 
     ``subnet_len`` is the length of a subnet; a node has one or more.  ``serf`` False: nodes are
@@ -58,7 +58,7 @@ class GossipNetworkSettings(Network):
             "Encrypt gossip messages: `true` for a generated key, a key from `serf keygen`, or a "
             "list of keys of which the first one encrypts."
         ),
-        "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
+        added_policies.FIELD: added_policies.DESCRIPTION,
     }
 
     subnet_len: int = 24
@@ -66,7 +66,6 @@ class GossipNetworkSettings(Network):
     profile: str = "lan"
     encryption: bool | tuple[bytes, ...] = False
     settings: GossipSettings = PROFILES["lan"]
-    network_policies: bool = False
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
@@ -88,7 +87,7 @@ class GossipNetworkSettings(Network):
             profile,
             _keys(fields.get("encryption", False)),
             protocol_fields.read_settings(fields, PROFILES[profile]),
-            fields.boolean("networkPolicies", default=False),
+            network_policies=fields.boolean(added_policies.FIELD, default=True),
         )
 
     def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:

@@ -146,7 +146,10 @@ class PolicyKeeper:
             self._apply()
             self._is_known.set()
             await asyncio.sleep(COLLECT_S)
-            await wait_for_event(self._changed, CHECK_S)
+            if self._needs_rules():
+                await wait_for_event(self._changed, CHECK_S)
+            else:
+                await self._changed.wait()
 
     # -- the kernel --------------------------------------------------------------------------------
 
@@ -155,15 +158,24 @@ class PolicyKeeper:
             return
         for table in self._tables:
             try:
-                table.apply(self._compile(table.layout))
+                if self._needs_rules():
+                    table.apply(self._compile(table.layout))
+                else:
+                    table.remove()
             except PodwireError as error:
                 self._env.log.error("%s: %s", self._layout.program, error)
 
-    def _compile(self, layout: Layout) -> Rules:
+    def _policies(self) -> Sequence[Mapping[str, Any]]:
         if self._informers is None:
-            return compile_policies(layout, (), (), {})
-        policies = self._informers.informer(NETWORKPOLICIES).lister.list()
-        if not policies:
+            return ()
+        return self._informers.informer(NETWORKPOLICIES).lister.list()
+
+    def _needs_rules(self) -> bool:
+        return not self._layout.is_on_demand or bool(self._policies())
+
+    def _compile(self, layout: Layout) -> Rules:
+        policies = self._policies()
+        if self._informers is None or not policies:
             return compile_policies(layout, (), (), {})
         namespaces = {}
         for namespace in self._informers.informer(NAMESPACES).lister.list():

@@ -174,6 +174,8 @@ class Era(NamedTuple):
     network_annotates_nodes: bool = True
     # Dual stack (Kubernetes 1.21, flannel 0.15) and IPv6 alone can be selected.
     has_ipv6: bool = True
+    # flannel and gossip enforce NetworkPolicies by default; the tutorials' flannel is a plain one.
+    adds_policies: bool = True
 
 
 _EXTENSIONS: Final = (
@@ -229,6 +231,7 @@ KUBEADM_2018: Final = Era(
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
     has_ipv6=False,
+    adds_policies=False,
 )
 COREOS_2017: Final = Era(
     "2017",
@@ -286,6 +289,7 @@ COREOS_2017: Final = Era(
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
     has_ipv6=False,
+    adds_policies=False,
 )
 ERAS: Final = {era.name: era for era in (MODERN, KUBEADM_2018, COREOS_2017)}
 

@@ -53,6 +53,7 @@ class Layout(NamedTuple):
     ``pod_devices`` is the pods' bridge, or a pattern for their veths, such as ``cali+``.
     ``chain`` and ``set_prefix`` begin the names of chains and IP sets; ``program`` is the name in
     logs and requests.  ``last_hooks`` are further rules for the beginning of FORWARD.
+    With ``is_on_demand``, a node has the chains only while the cluster has a policy.
     """
 
     program: str
@@ -61,12 +62,18 @@ class Layout(NamedTuple):
     set_prefix: str
     last_hooks: tuple[str, ...] = ()
     version: int = 4
+    is_on_demand: bool = False
 
     def of(self, version: int) -> Layout:
         """Return the layout of an IP version: both share the names of sets, so IPv6 adds a 6."""
         if version == self.version:
             return self
         return self._replace(set_prefix=f"{self.set_prefix.rstrip('-')}6-", version=version)
+
+    @property
+    def chains(self) -> tuple[str, ...]:
+        """The names of all its chains."""
+        return tuple(self.chain + end for end in ("", "-INGRESS", "-EGRESS", "-EGRESS-CUSTOM"))
 
     @property
     def hooks(self) -> tuple[str, ...]:
@@ -91,11 +98,9 @@ def _fixed_chains(layout: Layout) -> str:
         matches = _ALWAYS_ALLOWED[layout.version]
         return "\n".join(f"-A {name} {match} -j {target}" for match in matches)
 
+    declarations = "\n".join(f":{name} - [0:0]" for name in layout.chains)
     return f"""*filter
-:{chain} - [0:0]
-:{chain}-INGRESS - [0:0]
-:{chain}-EGRESS - [0:0]
-:{chain}-EGRESS-CUSTOM - [0:0]
+{declarations}
 -A {chain} -m state --state RELATED,ESTABLISHED -j ACCEPT
 {allow(chain, "ACCEPT")}
 -A {chain} -m set ! --match-set {layout.isolated("ingress")} dst -j ACCEPT

@@ -15,6 +15,7 @@ def current_origin(*, lesson: str = "", source: str = "", network: str = "", see
         lesson_hash=hash_of_lesson(source) if lesson else "",
         network=network,
         system_pods=not lesson,
+        network_policies=True,
         seed=seed,
         podwire=VERSION,
         python=f"{sys.version_info.major}.{sys.version_info.minor}",

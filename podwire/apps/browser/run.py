@@ -16,6 +16,7 @@ import traceback
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from podwire.agents.pod_network.added_policies import without_added_policies
 from podwire.apps.browser.core.cpu_budget import CpuBudget
 from podwire.apps.browser.core.input_log import Input, Kind, Moment
 from podwire.apps.browser.core.recorder import Recorder
@@ -164,6 +165,8 @@ class Run:
             origin = self._log.origin
             fields = {**PLAYGROUND, "systemPods": origin.system_pods}
             spec = load_spec(json.dumps(fields), network=origin.network)
+        if not self._log.origin.network_policies:
+            spec = replace(spec, network=without_added_policies(spec.network))
         self.machines = machines = Simulated(spec)
         await machines.start()
         stack.push_async_callback(machines.stop)

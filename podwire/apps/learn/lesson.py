@@ -8,6 +8,8 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.agents import networks
+from podwire.agents.pod_network import added_policies
 from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import SUBCOMMANDS
@@ -290,12 +292,12 @@ def _cluster(value: Any) -> tuple[str, ClusterSpec]:
     fields = _fields(value, "cluster", CLUSTER_FIELDS)
     # The long forms of these can open ports on the host or connect to it.
     fields.number("nodes", 3, 1, MAX_MACHINES)
-    fields.text("network", "")
+    network = _network(fields)
     fields.number("clients", 0, 0, MAX_MACHINES)
     # A lesson's file has no version, so these defaults cannot follow those of the cluster file.
-    text = json.dumps({"rbac": False, **value}, default=str, skipkeys=True)
+    document = {"rbac": False, **value}
     try:
-        spec = load_spec(text)
+        spec = load_spec(_json(document), policies_by_default=False)
     except UsageError as error:
         raise UsageError(f"cluster: {error}") from None
     for kind, machines in (("nodes", spec.nodes), ("routers", spec.routers)):
@@ -304,7 +306,22 @@ def _cluster(value: Any) -> tuple[str, ClusterSpec]:
                 f"cluster: a lesson has at most {MAX_MACHINES} {kind}, but this one has "
                 f"{len(machines)}; use fewer or smaller racks, or fewer routers"
             )
-    return text, spec
+    if isinstance(spec.network, added_policies.NetworkWithAddedPolicies):
+        document["network"] = {**network, added_policies.FIELD: spec.network.network_policies}
+    return _json(document), spec
+
+
+def _network(cluster: Fields) -> dict[str, Any]:
+    """Return the mapping ``network``, with only the fields that a lesson may set."""
+    value = cluster.get("network", None)
+    if not isinstance(value, dict):
+        return {"type": cluster.text("network", networks.DEFAULT)}
+    _fields(value, cluster.path("network"), ("type", added_policies.FIELD))
+    return value
+
+
+def _json(document: dict[Any, Any]) -> str:
+    return json.dumps(document, default=str, skipkeys=True)
 
 
 def _step(value: object, where: str, spec: ClusterSpec, manifests: Collector) -> Step:

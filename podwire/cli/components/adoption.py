@@ -268,7 +268,7 @@ def _without_unapplied_edit(given: SharedSettings, plane: SharedSettings) -> Sha
 
 def _network_of(settings: SharedSettings) -> tuple[object, ...]:
     """Return the settings for whose change a node restarts."""
-    return (*settings.network_options, settings.topology)
+    return (*settings.network_options, settings.topology, settings.policies_by_default)
 
 
 def _summary(plan: ClusterPlan) -> str:

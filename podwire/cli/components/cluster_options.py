@@ -142,6 +142,7 @@ def request_with(name: str | None, settings: SharedSettings, *, is_open: bool) -
         is_open=is_open,
         ip_family=settings.ip_family,
         topology=settings.topology,
+        policies_by_default=settings.policies_by_default,
     )
 
 

@@ -13,6 +13,7 @@ from dataclasses import field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
+from podwire.agents.pod_network import added_policies
 from podwire.cluster.spec.addons import (
     DEFAULT_ADDONS,
     Addons,
@@ -305,6 +306,10 @@ def _addressed_spec(
     options = options._replace(
         install_network=top.boolean("installNetwork", default=True) and options.install_network
     )
+    adds_policies = options.policies_by_default and options.install_network
+    options = options._replace(
+        policies_by_default=adds_policies and _era(top, options).adds_policies
+    )
     network = _network(network_value, options, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     is_shared, first_client = node_net.boolean("shared", False), node_net.ip("firstClient", 0)
@@ -347,7 +352,6 @@ def _addressed_spec(
 
 def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> ClusterSpec:
     """Read the fields that no address depends on.  An overridden field is still validated."""
-    era_in_file = top.choice("era", MODERN.name, tuple(ERAS))
     spec = replace(
         spec,
         is_open=top.boolean("open", default=False) or options.is_open,
@@ -357,7 +361,7 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         kubernetes=read_kubernetes(top, options.kubernetes),
     )
     images = read_image_settings(top.overridden("images", options.images))
-    era = find_era(options.era or era_in_file)
+    era = _era(top, options)
     if 6 in spec.families and not era.has_ipv6:
         raise UsageError(f"ipFamily: the era {era.name} has no IPv6; use ipv4, or era modern")
     rbac_in_file = top.boolean("rbac", default=era.api_server.has_default_rbac)
@@ -372,6 +376,11 @@ def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> C
         proxy_mode=read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era),
         kubelet=read_kubelet(Fields(top.get("kubelet", {}), "kubelet")),
     )
+
+
+def _era(top: Fields, options: ClusterOptions) -> Era:
+    in_file = top.choice("era", MODERN.name, tuple(ERAS))
+    return find_era(options.era or in_file)
 
 
 def _has_system_pods(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> bool:
@@ -522,6 +531,8 @@ def _network(
     else:
         network = with_default_pod_cidr(kind, fields, nodes, is_installed=options.install_network)
     fields.refuse_unknown()
+    if not (options.policies_by_default or added_policies.FIELD in fields):
+        network = added_policies.without_added_policies(network)
     if 6 in families:
         network = network.with_ipv6(given.get(6) or default_pod_cidr6(nodes), families)
     return network.in_racks(fields, layout.racks) if layout and layout.racks else network

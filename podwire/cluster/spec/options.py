@@ -66,6 +66,8 @@ class ClusterOptions(NamedTuple):
     kubernetes: str | None = None
     topology: str | Mapping[str, Any] | None = None
     install_network: bool = True
+    # False in a cluster that 0.7.0 or earlier stored, where ``network.networkPolicies`` is opt-in.
+    policies_by_default: bool = True
 
 
 DEFAULTS: Final = ClusterOptions()._asdict()

@@ -48,6 +48,8 @@ class Record(NamedTuple):
         options = {name: value for name, value in asked.items() if value != DEFAULTS[name]}
         if "etcd_access" in options:
             options["etcd_access"] = dataclasses.asdict(self.request.etcd_access)
+        # Its absence marks the records of earlier releases.
+        options["policies_by_default"] = self.request.policies_by_default
         head: dict[str, Any] = {"format": FORMAT, "block": self.loopback_range}
         if self.request.kubernetes:
             head |= {"format": REAL_FORMAT, "kubernetes_version": self.kubernetes_version}
@@ -71,7 +73,7 @@ class Record(NamedTuple):
             kubernetes_version = found.pop("kubernetes_version", "")
             if kubernetes_version and not VERSION.fullmatch(kubernetes_version):
                 return None
-            asked = {**DEFAULTS, **found, "name": name}
+            asked = {**DEFAULTS, "policies_by_default": False, **found, "name": name}
             for field in ("etcd_endpoints", "changed_nodes"):
                 asked[field] = tuple(asked[field])
             asked["etcd_access"] = EtcdAccess(**found.get("etcd_access", {}))

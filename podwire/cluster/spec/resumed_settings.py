@@ -48,6 +48,7 @@ def resuming(given: SharedSettings, stored: SharedSettings) -> SharedSettings:
         network=given.network or network or stored.network,
         ip_family=given.ip_family or family or stored.ip_family,
         topology=given.topology or (stored.topology if keeps_topology else None),
+        policies_by_default=stored.policies_by_default,
     )
     return settings.adopting(DEFAULT_SETTINGS)._replace(file=with_file.file, text=with_file.text)
 

@@ -35,6 +35,8 @@ class SharedSettings(NamedTuple):
     topology: dict[str, Any] | None = None
     # The control plane chooses them at each start.
     moved_ports: MovedPorts = ()
+    # See ``ClusterOptions``.
+    policies_by_default: bool = True
 
     @property
     def network_options(self) -> tuple[str, str]:
@@ -61,6 +63,7 @@ class SharedSettings(NamedTuple):
             other.server if self.server is None else self.server,
             self.topology or other.topology,
             other.moved_ports,
+            self.policies_by_default and other.policies_by_default,
         )
 
     def without_secrets(self) -> SharedSettings:

@@ -63,6 +63,7 @@ def read_settings(directory: Path) -> SharedSettings | None:
             etcd_access=EtcdAccess(**document["etcd_access"]),
             topology=dict(document.get("topology", {})) or None,
             moved_ports=tuple((int(old), int(new)) for old, new in document.get("moved_ports", ())),
+            policies_by_default=bool(document.get("policies_by_default", False)),
             **texts,
         )
     except (OSError, ValueError, TypeError, KeyError) as error:

@@ -59,6 +59,7 @@ def log_to_json(log: InputLog) -> dict[str, Any]:
     """Return the document of a log."""
     origin = {key: getattr(log.origin, name) for key, name in _ORIGIN_FIELDS.items()}
     origin["systemPods"] = log.origin.system_pods
+    origin["networkPolicies"] = log.origin.network_policies
     return {
         "format": FORMAT,
         "version": VERSION,
@@ -121,11 +122,16 @@ def log_from_json(document: object) -> InputLog:
             f"the session has format version {version}, but this Podwire reads version {VERSION}; "
             "open it with the release that saved it"
         )
-    known = {"format", "version", "seed", "systemPods", "inputs", "end", *_ORIGIN_FIELDS}
-    _check_keys(document, known, "")
+    known = {"format", "version", "seed", "systemPods", "networkPolicies", "inputs", "end"}
+    _check_keys(document, {*known, *_ORIGIN_FIELDS}, "")
     texts = {name: _field(document, key, str, "", "") for key, name in _ORIGIN_FIELDS.items()}
     system_pods = _field(document, "systemPods", bool, "", default=False)
-    origin = Origin(seed=_field(document, "seed", int, ""), system_pods=system_pods, **texts)
+    origin = Origin(
+        seed=_field(document, "seed", int, ""),
+        system_pods=system_pods,
+        network_policies=_field(document, "networkPolicies", bool, "", default=False),
+        **texts,
+    )
     if bool(origin.lesson) == bool(origin.network):
         raise UsageError("a session must have either the field lesson or the field network")
     if origin.lesson and system_pods:

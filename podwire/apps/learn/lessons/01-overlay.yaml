@@ -14,7 +14,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
   podwire exec node-0 -- ip route
   podwire exec node-0 -- ip -d link show flannel.1
-cluster: {nodes: 2, rbac: true}
+cluster: {nodes: 2, network: {networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

@@ -12,7 +12,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://web
   kubectl describe service web
   kubectl get pods -o wide
-cluster: {nodes: 2, rbac: true}
+cluster: {nodes: 2, network: {networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

@@ -13,7 +13,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
   kubectl exec client -- cat /etc/resolv.conf
   kubectl -n kube-system get pods,services,configmaps
-cluster: {nodes: 2, rbac: true}
+cluster: {nodes: 2, network: {networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

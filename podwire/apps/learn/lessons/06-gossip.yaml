@@ -14,7 +14,7 @@ look: |
   kubectl exec client -- curl -sS -m 2 http://10.3.0.80
   podwire exec node-0 -- ip route
   podwire exec node-0 -- serf members
-cluster: {nodes: 3, network: gossip, rbac: true}
+cluster: {nodes: 3, network: {type: gossip, networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

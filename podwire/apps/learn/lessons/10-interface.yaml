@@ -14,7 +14,7 @@ look: |
   podwire exec node-0 -- ip route
 cluster:
   nodes: 2
-  network: flannel
+  network: {type: flannel, networkPolicies: true}
   systemPods: true
   rbac: true
   routers: [nat-0, nat-1]

@@ -12,7 +12,7 @@ look: |
   kubectl exec client -- curl -4 -sS -m 2 http://web
   kubectl exec client -- curl -6 -sS -m 2 http://web
   kubectl get service web -o jsonpath='{.spec.clusterIPs}'
-cluster: {nodes: 2, ipFamily: dual, rbac: true}
+cluster: {nodes: 2, ipFamily: dual, network: {networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

@@ -14,7 +14,7 @@ look: |
   kubectl get gateways,httproutes -A
   address=$(kubectl get gateway edge -n infra -o jsonpath='{.status.addresses[0].value}')
   kubectl exec client -- curl -sS -m 2 -H 'Host: shop.example' http://$address/
-cluster: {nodes: 2, rbac: true}
+cluster: {nodes: 2, network: {networkPolicies: true}, rbac: true}
 setup:
 - apply: |
     apiVersion: v1

@@ -5,7 +5,7 @@ scenario: |
 
   The cluster has two nodes and none of your pods yet. `podwire exec NODE -- COMMAND`
   runs a command on a node, as `ssh` would.
-cluster: {nodes: 2, rbac: true}
+cluster: {nodes: 2, network: {networkPolicies: true}, rbac: true}
 setup:
 - kubectl: -n kube-system rollout status deployment coredns --timeout=100s
 settle: 10s
