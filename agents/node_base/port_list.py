@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 # A file's name is the node's real address and one of these suffixes.  The first lists the protocol
-# and number of each host port, and whether it is guarded.  The second lists the real address of
-# each neighbor whose connections are signed (TCP MD5), and the key.
+# and number of each host port.  The second lists the real address of each neighbor whose
+# connections are signed (TCP MD5), and the key.
 PORTS: Final = ".ports"
 KEYS: Final = ".keys"
 RETRY_S: Final = 1.0

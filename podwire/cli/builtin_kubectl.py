@@ -27,6 +27,8 @@ from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.base.waits import until_readable
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
+from podwire.emulator.net.addr import MAX_PORT
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.userland.shell.commands.kubectl.kubectl import run_kubectl
 from podwire.emulator.userland.shell.context import READ_BYTES
@@ -45,15 +47,18 @@ LIMITS: Final = (
 _TERMINATING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
-def run_builtin(argv: list[str], environment: Mapping[str, str]) -> int:
-    """Run one kubectl command as the whole process, and return its exit code."""
+def run_builtin(argv: list[str], environment: Mapping[str, str], *, is_open: bool) -> int:
+    """Run one kubectl command as the whole process, and return its exit code.
+
+    ``port-forward`` and ``proxy`` reject other users of the host, unless the cluster ``is_open``.
+    """
     terminal = _Terminal()
     for number in _TERMINATING:
         if signal.getsignal(number) != signal.SIG_IGN:  # as nohup and background jobs set it
             signal.signal(number, terminal.on_signal)
 
     async def main() -> int:
-        machine = _HostMachine(environment, terminal)
+        machine = _HostMachine(environment, terminal, is_open=is_open)
         try:
             return await run_kubectl(machine, argv, download=_download, host=terminal)
         except OSError as error:
@@ -169,6 +174,30 @@ class _HostFiles:
         return os.path.exists(path)
 
 
+class _GuardedNetwork(HostNetwork):
+    """The host's network, whose servers have the peer UID check."""
+
+    def __init__(self, guard: PeerUidCheck) -> None:
+        self._guard = guard
+
+    async def create_server(
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        host: str | None,
+        port: int,
+        *,
+        family: int = 0,
+        backlog: int = 100,
+    ) -> Any:
+        if not 0 <= port <= MAX_PORT:
+            raise OSError(errno.EINVAL, f"invalid port {port}")
+        address, *_ = await self.getaddrinfo(host or "0.0.0.0", family=family)
+        listener = self._guard.listen(address, port, "kubectl")
+        server: Any = await self.loop.create_server(factory, sock=listener, backlog=backlog)
+        server.address = listener.getsockname()[:2]
+        return server
+
+
 class _HostMachine:
     """The host as kubectl's ``Machine``."""
 
@@ -177,9 +206,11 @@ class _HostMachine:
     # Paths stay relative, as the user typed them.
     cwd = ""
 
-    def __init__(self, environment: Mapping[str, str], terminal: _Terminal) -> None:
+    def __init__(
+        self, environment: Mapping[str, str], terminal: _Terminal, *, is_open: bool = False
+    ) -> None:
         self.env = environment
-        self.network = HostNetwork()
+        self.network = _GuardedNetwork(PeerUidCheck(is_open=is_open))
         self.files = _HostFiles()
         self.clock = real_clock()
         self.rng = real_rng()

@@ -9,7 +9,7 @@ import re
 import signal
 import sys
 from pathlib import Path
-from typing import Final, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from podwire.cli.env import client_environment
 from podwire.cli.running_cluster import add_name_option, run_async
@@ -19,6 +19,9 @@ from podwire.cluster.state.contents import ATTACHED, ATTACHED_CLIENT
 from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.supervisor_messages import describe_outage
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # Set for the user's kubectl, which may be a wrapper that runs "podwire kubectl" again.
 CALLER_VARIABLE: Final = "PODWIRE_KUBECTL_CALLER"
@@ -83,7 +86,8 @@ def run(args: argparse.Namespace) -> int:
                 f"{', '.join(programs)} selects cluster {name!r} instead of {caller.cluster!r}: "
                 "remove it from PATH, or use 'podwire kubectl --builtin'"
             )
-    environment = {**os.environ, **_cluster_variables(name, args)}
+    status = _status_of(name, args)
+    environment = {**os.environ, **_cluster_variables(status)}
     if not args.builtin and (program := find_kubectl(skip)):
         tried = [*programs, os.path.realpath(program)]
         ours = _Caller(name, arguments[:MAX_COMPARED_CHARACTERS], tried)
@@ -93,7 +97,7 @@ def run(args: argparse.Namespace) -> int:
     import_aiohttp()
     from podwire.cli.builtin_kubectl import run_builtin
 
-    return run_builtin(args.argv, environment)
+    return run_builtin(args.argv, environment, is_open=status.get("open", False))
 
 
 def _caller() -> _Caller | None:
@@ -106,8 +110,8 @@ def _caller() -> _Caller | None:
         raise UsageError(f"{CALLER_VARIABLE} is reserved for 'podwire kubectl': unset it") from None
 
 
-def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
-    """Return the variables of ``podwire env``; raise UsageError unless the cluster is running.
+def _status_of(name: str, args: argparse.Namespace) -> ClusterStatus:
+    """Return the status, and warn about outages; raise UsageError unless the cluster is running.
 
     Without a kubeconfig, kubectl would connect to a default address that is not the cluster's.
     """
@@ -133,6 +137,11 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
     for lost in lost_machines(status) if _TO_KUBELET & {*args.argv} else ():
         print(f"podwire: warning: {lost}; its pods are unreachable", file=sys.stderr)
     _warn_about_other_cluster(name, Path(status["kubeconfig"]), is_named=args.is_named)
+    return status
+
+
+def _cluster_variables(status: ClusterStatus) -> dict[str, str]:
+    """Return the variables of ``podwire env``."""
     variables = client_environment(status, os.environ)
     # An attached test's ``cluster.kubeconfig`` selects the same cluster, and records its objects.
     file = Path(os.environ.get("KUBECONFIG", ""))

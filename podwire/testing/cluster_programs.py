@@ -446,6 +446,8 @@ class ClusterPrograms(ClusterObjects):
         ``service`` is looked up in ``namespace``.  ``port`` selects one of its ports (default: the
         first).  The URL works until the current event loop is closed, also for blocking clients.
         A blocking client must run in a thread if code from ``serve`` handles its request.
+        Other users of the host are rejected, unless the cluster file has ``open: true`` or an
+        attached cluster was started with ``--open``.
 
         The host accepts each connection first, so ``connect()`` to this address succeeds even
         during a cut or a crash, and only later reads and writes fail.  To test connect timeouts
@@ -463,7 +465,9 @@ class ClusterPrograms(ClusterObjects):
             raise UsageError(f"service/{service} has no cluster IP, or no {wanted}")
         servers, key = self._connection.servers, (str(address), int(chosen["port"]))
         if key not in servers:
-            servers[key] = Forwarder(self._machines.host_network(), *key, f"{service}.{namespace}")
+            network, name = self._machines.host_network(), f"{service}.{namespace}"
+            is_open = self._machines.initial_status.get("open", False)
+            servers[key] = Forwarder(network, *key, name, is_open=is_open)
         scheme = "https" if 443 in (chosen["port"], chosen.get("targetPort")) else "http"
         return f"{scheme}://127.0.0.1:{servers[key].port}"
 

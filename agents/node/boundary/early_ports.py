@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.host.sockets.listener import listen_tcp
-from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
 
 if TYPE_CHECKING:
     import logging
@@ -22,7 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+    from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
+
 FILE: Final = "var/lib/kube-proxy/node-ports.json"
+# How a rejection of another user names these ports.
+PORT_NAME: Final = "the node's port"
 # How long clients wait for the first rules; without an API server there are none.
 HOLD_S: Final = 10.0
 
@@ -30,16 +33,14 @@ HOLD_S: Final = 10.0
 class EarlyPorts:
     """The TCP ports of the last start, and of the next."""
 
-    def __init__(
-        self, root: Path, host: str, log: logging.Logger, guard: PeerUidCheck = FOR_ALL
-    ) -> None:
+    def __init__(self, root: Path, host: str, log: logging.Logger, guard: PeerUidCheck) -> None:
         """Listen on ``host`` at the ports that are stored below the node's ``root``."""
         self._file = KeptFile(root / FILE, log)
         self._stored = self._read()
         self._sockets: dict[int, socket.socket] = {}
         for port in self._stored:
             with contextlib.suppress(OSError):  # another program has it
-                self._sockets[port] = listen_tcp(host, port, guard=guard.for_all())
+                self._sockets[port] = listen_tcp(host, port, guard=guard, what=PORT_NAME)
         if self._sockets:
             asyncio.get_running_loop().call_later(HOLD_S, self.close)
 

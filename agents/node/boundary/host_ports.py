@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class HostPorts:
-    """Opens ports as kube-proxy reports them, for all users, and others for the cluster's user."""
+    """Opens the ports that kube-proxy, the kubelet and the pod network report."""
 
     def __init__(self, sockets: NodePorts, early: EarlyPorts, pod_version: int = 4) -> None:
         """``pod_version`` is the IP version by which the host reaches the ports of pods."""
@@ -62,8 +62,8 @@ class HostPorts:
         for each in of_services:
             wanted[each.version].add((each.protocol.lower(), each.port))
         wanted[self._pod_version].update(self._of_pods)
-        ipv6_only = wanted[6].difference(wanted[4], self._of_network)
-        self._sockets.set_ports(wanted[4] | wanted[6], self._of_network, ipv6_only)
+        wanted[4].update(self._of_network)
+        self._sockets.set_ports(wanted[4] | wanted[6], ipv6_only=wanted[6] - wanted[4])
 
     def external_services(self) -> list[dict[str, Any]]:
         """The Services at external addresses, with the port of the host that leads there."""

@@ -4,6 +4,8 @@ For each (protocol, port) with a rule of kube-proxy there is a real socket on th
 address.  Its traffic enters the node through ``eth0`` from the gateway's address, so that packets
 pass PREROUTING, KUBE-NODEPORTS and the masquerading like those of any external client.  The
 real socket is always IPv4; a port that the node serves only in IPv6 is relayed in that family.
+
+All these ports have the peer UID check, because applications rarely require credentials.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ import asyncio
 import socket
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from podwire.agents.node.boundary.early_ports import PORT_NAME
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
@@ -68,7 +71,6 @@ class NodePorts:
         self._early = early
         self._guard = guard or PeerUidCheck(log)
         self._is_node = is_node
-        self._guarded: frozenset[tuple[str, int]] = frozenset()
         self._boundary = boundary
         self._node_ip = node_ip
         self._node_ip6 = node_ip6
@@ -87,23 +89,18 @@ class NodePorts:
         self._moved: dict[tuple[str, int], int] = {}
         self._relays = Relays(log)
         self._sockets = HostSockets(boundary.loop)
-        # Called with the protocol and real port of each open socket, and whether it is guarded.
-        self.on_applied: Callable[[list[tuple[str, int, bool]]], None] | None = None
+        # Called with the protocol and real port of each open socket.
+        self.on_applied: Callable[[list[tuple[str, int]]], None] | None = None
 
     def set_ports(
-        self,
-        ports: Iterable[tuple[str, int]],
-        guarded: Iterable[tuple[str, int]] = (),
-        ipv6_only: Iterable[tuple[str, int]] = (),
+        self, ports: Iterable[tuple[str, int]], ipv6_only: Iterable[tuple[str, int]] = ()
     ) -> None:
         """Set the wanted (protocol "tcp" or "udp", port) pairs; takes effect in ``run``.
 
-        Any user can use ``ports``, and only this process's user those that are ``guarded``.  New
-        clients of ``ipv6_only`` ports, also of published ones, are relayed to ``node_ip6``.
+        New clients of ``ipv6_only`` ports, also of published ones, are relayed to ``node_ip6``.
         """
         self._ipv6_only = frozenset(ipv6_only)
-        self._guarded = frozenset(guarded)
-        self._wanted = tuple(sorted({*ports, *self._guarded}))
+        self._wanted = tuple(sorted(set(ports)))
         self._settled.clear()
         self._changed.set()
 
@@ -140,12 +137,7 @@ class NodePorts:
                 self._changed.clear()
                 await self._apply()
                 if self.on_applied is not None:
-                    self.on_applied(
-                        [
-                            (at[0], self.real_port(*at), at in self._guarded)
-                            for at in self._listeners
-                        ]
-                    )
+                    self.on_applied([(at[0], self.real_port(*at)) for at in self._listeners])
                 if not self._changed.is_set():
                     self._settled.set()
         finally:
@@ -165,10 +157,10 @@ class NodePorts:
             self._moved.pop(key, None)
             try:
                 try:
-                    self._listeners[key] = await self._listen(protocol, port, port)
+                    self._listeners[key] = await self._open(protocol, port, self._host, port)
                 except PermissionError:
                     real = port + UNPRIVILEGED_OFFSET
-                    self._listeners[key] = await self._listen(protocol, port, real)
+                    self._listeners[key] = await self._open(protocol, port, self._host, real)
                     self._moved[key] = real
                 self._reported.pop(key, None)
             except OSError as error:
@@ -187,26 +179,16 @@ class NodePorts:
                     error.strerror,
                 )
 
-    async def _listen(self, protocol: str, port: int, real_port: int) -> Listener:
-        if (protocol, port) not in self._guarded:
-            return await self._open(protocol, port, self._host, real_port)
-        what = "the node's port"
-        if protocol == "tcp":
-            return await self._serve(port, self._guard.listen(self._host, real_port, what))
-        senders = self._guard.senders(self._host, real_port, what, self._is_node)
-        return await self._open(protocol, port, self._host, real_port, senders)
-
-    async def _open(
-        self, protocol: str, port: int, host: str, real_port: int, senders: Senders | None = None
-    ) -> Listener:
+    async def _open(self, protocol: str, port: int, host: str, real_port: int) -> Listener:
         """Let clients of a real address reach a port of the node."""
         loop = self._boundary.loop
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
                 return await self._serve(port, opened)
-            return await self._serve(port, self._guard.for_all().listen(host, real_port, "a port"))
+            return await self._serve(port, self._guard.listen(host, real_port, PORT_NAME))
         if protocol == "udp":
+            senders = self._guard.senders(host, real_port, PORT_NAME, self._is_node)
             transport, _ = await loop.create_datagram_endpoint(
                 lambda: _UdpPort(self._boundary, lambda: self._target(protocol, port), senders),
                 local_addr=(host, real_port),

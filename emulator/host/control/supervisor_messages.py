@@ -184,6 +184,8 @@ class ClusterStatus(TypedDict):
     service_cidr6: NotRequired[str]
     # Such as "8000-8999"; only if it is not Kubernetes' default.
     node_port_range: NotRequired[str]
+    # Only if all users of the host may use the cluster's ports.
+    open: NotRequired[bool]
     # Only with a supervisor: the time without a heartbeat after which a node becomes NotReady.
     not_ready_after_s: NotRequired[float]
     # About settings that may not do what the user expects; only if there are any.

@@ -259,6 +259,8 @@ class PeerUidCheck:
         text = f"{what} rejected {who}: only {allowed} may connect"
         if verdict.reason:
             text = f"{what} rejected {who}: {verdict.reason}"
+        elif verdict.uid is None:
+            text = f"{text}, and a client must keep its socket open until it is accepted"
         text = f"{text}; '{self._option}' opens it to all users on the host"
         count = self._reports.count(what, verdict.uid, now=time.monotonic())
         if count:

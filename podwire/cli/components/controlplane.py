@@ -26,6 +26,7 @@ from podwire.cluster.state.settings_file import last_settings, write_settings
 from podwire.cluster.supervisor.status_document import (
     control_plane_fields,
     ip6_field,
+    open_field,
     range_fields,
 )
 from podwire.emulator.base.control_methods import ServerMethod
@@ -177,6 +178,7 @@ def status_of(plan: ClusterPlan) -> dict[str, Any]:
         "pid": os.getpid(),
         "network": spec.network.name,
         **range_fields(spec),
+        **open_field(spec),
         "etcd_endpoints": list(plan.etcd_endpoints),
         "topology": plan.topology.to_json(),
     }

@@ -85,7 +85,7 @@ async def status_of_components(
     nodes.sort(key=lambda node: (not node["ip"], parse_ip(node["ip"]) if node["ip"] else 0))
     ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
     optional = ("ip_family", "primary_family", "pod_cidr6", "service_cidr6", "node_port_range")
-    ranges |= {key: plane.pop(key) for key in optional if key in plane}
+    ranges |= {key: plane.pop(key) for key in (*optional, "open") if key in plane}
     topology = _topology_of(etcd, plane, nodes)
     clients = {machine.name for machine in topology.of_kind("client")}
     routers = {machine.name for machine in topology.of_kind("router")}

@@ -77,6 +77,7 @@ def status_document(
         "kubeconfig": str(plan.kubeconfig),
         "network": plan.spec.network.name,
         **range_fields(plan.spec),
+        **open_field(plan.spec),
         "not_ready_after_s": plan.spec.timings.not_ready_after_s,
         "supervisor": {"pid": os.getpid()},
         **({} if lifetime is None else lifetime.status()),
@@ -129,6 +130,11 @@ def range_fields(spec: ClusterSpec) -> dict[str, str]:
         if spec.families == (4,)
         else {"ip_family": spec.ip_family, "primary_family": f"ipv{spec.families[0]}", **fields}
     )
+
+
+def open_field(spec: ClusterSpec) -> dict[str, bool]:
+    """Return the field of a cluster that admits all users of the host."""
+    return {"open": True} if spec.is_open else {}
 
 
 def ip6_field(ip6: int) -> dict[str, str]:

@@ -17,6 +17,8 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Final, cast
 
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.remote_link import has_unread_requests
@@ -47,9 +49,14 @@ STOPPED: Final = (
 
 
 class Forwarder:
-    """Listens on a free loopback port, and forwards its connections through ``network``."""
+    """Listens on a free loopback port, and forwards its connections through ``network``.
 
-    def __init__(self, network: AsyncioNetwork, address: str, port: int, service: str) -> None:
+    Other users of the host are rejected, unless the cluster ``is_open``.
+    """
+
+    def __init__(
+        self, network: AsyncioNetwork, address: str, port: int, service: str, *, is_open: bool
+    ) -> None:
         self._network = network
         self._target = (address, port)
         self._test_loop = asyncio.get_running_loop()
@@ -57,7 +64,9 @@ class Forwarder:
         self._relays = Relays(LOG, logging.DEBUG)
         self._clients: dict[_Client, None] = {}
         self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
-        listener = outside_pods().run(socket.create_server, ("127.0.0.1", 0))
+        guard = PeerUidCheck(LOG, is_open=is_open)
+        what = f"the URL of {service}"
+        listener = outside_pods().run(listen_tcp, "127.0.0.1", 0, guard=guard, what=what)
         self.port: int = listener.getsockname()[1]
         self._entrance = service_entrance("127.0.0.1", self.port, service, port)
         ENTRANCES.append(self._entrance)

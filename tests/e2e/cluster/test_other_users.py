@@ -9,11 +9,14 @@ import json
 import os
 import socket
 import struct
+import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire import SyncCluster
+from podwire.emulator.base.installation import podwire_command
 from podwire.emulator.host.sockets.control import ControlClient
 from podwire.emulator.net.addr import format_ip, parse_mac
 from podwire.emulator.net.wire import vxlan
@@ -26,6 +29,31 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.e2e, pytest.mark.root]
 
 NODE_PORT = 30123
+UDP_NODE_PORT = 30124
+HOST_PORT = 18080
+UDP_HOST_PORT = 18081
+ECHO = f"""
+apiVersion: v1
+kind: Pod
+metadata: {{name: echo, labels: {{app: echo}}}}
+spec:
+  nodeName: node-0
+  containers:
+    - name: echo
+      image: registry.k8s.io/e2e-test-images/agnhost:2.47
+      args: [netexec]
+      ports:
+        - {{containerPort: 8080, hostPort: {HOST_PORT}}}
+        - {{containerPort: 8081, hostPort: {UDP_HOST_PORT}, protocol: UDP}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: echo}}
+spec:
+  type: NodePort
+  selector: {{app: echo}}
+  ports: [{{port: 8081, nodePort: {UDP_NODE_PORT}, protocol: UDP}}]
+"""
 REQUEST = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 IP_PKTINFO = 8
 REFUSED = "rejected user nobody"
@@ -64,6 +92,12 @@ def ask(address: tuple[str, int]) -> bytes:
         return answer
 
 
+def has_page(address: tuple[str, int]) -> bool:
+    with contextlib.suppress(ConnectionRefusedError):  # kube-proxy opens the port a moment later
+        return b"nginx" in ask(address)
+    return False
+
+
 def ports_of(block: str, kind: str) -> list[tuple[str, int]]:
     """The addresses in 127.X.0.0/16 where something listens."""
     found = []
@@ -98,7 +132,7 @@ def test_cluster_files_are_readable_only_by_their_owner(shared: Podwire) -> None
     assert [path for path in as_nobody(readable) if path.startswith(ours)] == []
 
 
-def test_other_users_reach_services_but_not_etcd_or_the_underlay(shared: Podwire) -> None:
+def test_other_users_reach_neither_etcd_nor_services(shared: Podwire) -> None:
     status = shared.status()
     etcd = (f"{block_of(status)}0.51", 2379)
     assert b"etcdserver" in ask(etcd)
@@ -120,14 +154,60 @@ def test_other_users_reach_services_but_not_etcd_or_the_underlay(shared: Podwire
     shared.kubectl(*service)
     shared.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
 
-    def is_served() -> bool:
-        with contextlib.suppress(
-            ConnectionRefusedError
-        ):  # kube-proxy opens the port a moment later
-            return b"nginx" in ask((status["nodes"][0]["underlay"], NODE_PORT))
-        return False
+    node_port = status["nodes"][0]["underlay"], NODE_PORT
+    wait_for("the page is served", functools.partial(has_page, node_port))
+    answer = as_nobody(functools.partial(ask, node_port)).decode()
+    assert f"{NODE_PORT} {REFUSED}: only root may connect; 'podwire up --open'" in answer
+    assert f"{NODE_PORT} {REFUSED}" in shared.podwire("logs", "node-0").out
 
-    wait_for("the page is served", lambda: as_nobody(is_served))
+
+def echo(address: tuple[str, int], timeout_s: float) -> bytes:
+    """Return the reply of agnhost's netexec to a datagram, or nothing."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        sock.settimeout(timeout_s)
+        sock.sendto(b"echo hello", address)
+        with contextlib.suppress(TimeoutError):
+            return sock.recv(100)
+    return b""
+
+
+def test_host_ports_and_udp_node_ports_serve_only_the_owner(shared: Podwire) -> None:
+    host = shared.status()["nodes"][0]["underlay"]
+    shared.kubectl("apply", "-f", "-", stdin=ECHO)
+    for port in (UDP_NODE_PORT, UDP_HOST_PORT):
+        wait_for("the owner gets a reply", functools.partial(echo, (host, port), 1.0))
+    wait_for("the owner is served", lambda: b" 200 " in ask((host, HOST_PORT)))
+    assert REFUSED.encode() in as_nobody(functools.partial(ask, (host, HOST_PORT)))
+
+    def is_rejected(port: int) -> bool:
+        assert as_nobody(functools.partial(echo, (host, port), 0.5)) == b""
+        return f"{host}:{port} {REFUSED}" in shared.podwire("logs", "node-0").out
+
+    for port in (UDP_NODE_PORT, UDP_HOST_PORT):
+        wait_for("the datagram is rejected", functools.partial(is_rejected, port))
+
+
+def check_forwarders(podwire: Podwire, expected: bytes) -> None:
+    """Check another user's response from ``url()`` and from the built-in ``port-forward``."""
+    command = podwire_command("kubectl", "--name", podwire.name, "--builtin")
+    command += ["port-forward", "service/web", ":80"]
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        subprocess.Popen(command, env=podwire.env, stdout=subprocess.PIPE, text=True) as forward,
+        contextlib.ExitStack() as stack,
+    ):
+        stack.callback(forward.terminate)
+        patch.setenv("PODWIRE_HOME", str(podwire.home))
+        url = stack.enter_context(SyncCluster.attach(podwire.name)).url("web")
+        assert forward.stdout is not None
+        for address in (url, forward.stdout.readline().split()[2]):
+            server = "127.0.0.1", int(address.rpartition(":")[2])
+            assert b"nginx" in ask(server)
+            assert expected in as_nobody(functools.partial(ask, server))
+
+
+def test_forwarders_serve_only_the_owner(shared: Podwire) -> None:
+    check_forwarders(shared, f"{REFUSED}: only root may connect; 'podwire up --open'".encode())
 
 
 def received(podwire: Podwire) -> int:
@@ -194,6 +274,9 @@ def test_a_cluster_resumed_with_open_accepts_other_users(shared: Podwire) -> Non
     assert "web" in shared.kubectl("get", "deployments", "-o", "name").out
     etcd = (f"{block_of(shared.status())}0.51", 2379)
     assert b"etcdserver" in as_nobody(functools.partial(ask, etcd))
+    node_port = shared.status()["nodes"][0]["underlay"], NODE_PORT
+    wait_for("another user is served", lambda: as_nobody(functools.partial(has_page, node_port)))
+    check_forwarders(shared, b"nginx")
 
 
 @pytest.mark.parametrize("network", ["calico", "gossip", "weave"])
@@ -208,9 +291,9 @@ def test_the_ports_of_networks_are_closed(home: Path, network: str) -> None:
 
 
 def check_ports(podwire: Podwire) -> None:
-    """Check that all ports reject other users, except those of the API server and Services."""
+    """Check that all ports reject other users, except the API server's."""
     block = block_of(podwire.status())
-    asked = [each for each in ports_of(block, "tcp") if each[1] not in (6443, NODE_PORT)]
+    asked = [each for each in ports_of(block, "tcp") if each[1] != 6443]
     # Those above only send, and one claims the addresses.
     asked_by_udp = [each for each in ports_of(block, "udp") if each[1] < 32768 and each[1] != 8470]
     assert len(asked) >= 2

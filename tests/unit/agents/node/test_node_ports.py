@@ -14,7 +14,7 @@ import pytest
 from podwire.agents.node.boundary import node_ports
 from podwire.agents.node.boundary.early_ports import EarlyPorts
 from podwire.agents.node.boundary.node_ports import NodePorts
-from podwire.emulator.host.sockets.peer_uid import FOR_ALL
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.aio.relay import dial_in_task
 from tests.support.waiting import DEADLINE_S, until
 
@@ -116,9 +116,9 @@ async def test_a_port_that_was_taken_is_opened_later(
 
 async def test_clients_wait_for_a_port_of_the_last_start(tmp_path: Path) -> None:
     port, log = free_port(), logging.getLogger("node")
-    first = EarlyPorts(tmp_path, HOST, log)
+    first = EarlyPorts(tmp_path, HOST, log, PeerUidCheck(log))
     first.keep([port, gone := free_port()])
-    again = EarlyPorts(tmp_path, HOST, log)
+    again = EarlyPorts(tmp_path, HOST, log, PeerUidCheck(log))
     reader, writer = await asyncio.open_connection(HOST, port)
     assert is_open(gone)
     again.keep([port])
@@ -148,14 +148,14 @@ def is_open(port: int) -> bool:
 async def test_a_privileged_port_is_opened_at_a_higher_number(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    listen = FOR_ALL.listen
+    listen = PeerUidCheck.listen
 
-    def for_users(host: str, port: int, what: str) -> socket.socket:
+    def for_users(guard: PeerUidCheck, host: str, port: int, what: str) -> socket.socket:
         if port < 1024:
             raise PermissionError(errno.EACCES, "Permission denied")
-        return listen(host, port, what)
+        return listen(guard, host, port, what)
 
-    monkeypatch.setattr(FOR_ALL, "listen", for_users)
+    monkeypatch.setattr(PeerUidCheck, "listen", for_users)
     monkeypatch.setattr(node_ports, "UNPRIVILEGED_OFFSET", (moved := free_port()) - 80)
     network = Silent()
     ports = ports_of(network)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     # The ports that nodes have opened for programs on the host, such as NodePorts, by the node's
     # address.  Each is its protocol, its number, and whether other users are rejected.
-    HostPorts = Mapping[str, Sequence[tuple[str, int, bool]]]
+    HostPorts = Mapping[str, Sequence[tuple[str, int]]]
     # TCP MD5 keys, by the address of a node and that of its neighbor.
     Keys = Mapping[str, Mapping[str, str]]
 
@@ -85,16 +85,16 @@ def supervisor_of(machine: str) -> Service:
 def host_services(member: Member, ports: HostPorts) -> Iterator[tuple[Service, Offer]]:
     """Yield the services for the host ports of a machine's nodes; other addresses are skipped."""
     for node in member.nodes:
-        for protocol, port, is_guarded in ports.get(node.host, ()):
+        for protocol, port in ports.get(node.host, ()):
             kind: Kind = "tcp" if protocol == "tcp" else "udp"
-            yield Service(kind, node.host, port), Offer(node.name, is_guarded)
+            yield Service(kind, node.host, port), Offer(node.name)
 
 
-def parse_ports(entries: Iterable[Sequence[object]]) -> list[tuple[str, int, bool]]:
+def parse_ports(entries: Iterable[Sequence[object]]) -> list[tuple[str, int]]:
     """Validate the host ports of one node; raises ValueError or TypeError."""
     found = []
-    for protocol, port, is_guarded in entries:
+    for protocol, port in entries:
         if protocol not in ("tcp", "udp") or not isinstance(port, int) or not 0 < port < 1 << 16:
             raise ValueError(f"not a port: {protocol!r:.20} {port!r:.20}")
-        found.append((str(protocol), port, bool(is_guarded)))
+        found.append((str(protocol), port))
     return found

@@ -196,7 +196,7 @@ async def test_only_nodes_and_servers_are_connected_to(lab):
         ports = PortList(lab.plan.sockets / "ports", HOST["a"] + PORTS, lab.env.log)
         notes = []
         link.on_note = notes.append
-        ports.write([("tcp", port, False)])
+        ports.write([("tcp", port)])
         await until(lambda: any("ports" in note for note in notes))
         (await lab.open_stream(link, "tcp", HOST["a"], port))[1].transport.abort()
 
