@@ -19,11 +19,11 @@ from podwire.cluster.spec.plan import make_plan
 from podwire.cluster.spec.request import Record
 from podwire.cluster.state.directory import report_unwritable
 from podwire.cluster.state.issuance import write_credentials
-from podwire.cluster.state.retention import Disposal, End
+from podwire.cluster.state.retention import End
 from podwire.cluster.state.stored import (
+    has_state,
     how_to_go_on,
     read_record,
-    release_renamed,
     save_to_disk,
     write_record,
 )
@@ -105,8 +105,8 @@ def supervise(
 ) -> Ended:
     """Run the cluster until a signal, ``podwire down`` or ``stop``, or the end of its ``lifetime``.
 
-    All its processes are gone when this returns or raises, and its files, too, unless ``retention``
-    specifies otherwise.  The logs of a cluster that failed stay in any case; the PodwireError has
+    All its processes are gone when this returns or raises, and ``retention`` decides whether its
+    files stay.  The logs of a cluster that failed stay in any case; the PodwireError has
     their path.  ``private_descriptors`` are closed in the forked processes. ``abort_descriptor``
     becomes readable when the process that waits for the cluster to come up has given up: the
     cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's status;
@@ -117,13 +117,13 @@ def supervise(
     zygote: int | None = None
     credentials: Helper | None = None
     listener: socket.socket | None = None
-    disposal = retention.disposal(End.FAILURE, was_up=False)
+    is_kept = retention.keeps(End.FAILURE, was_up=False)
 
     def ended(end: End, was_up: bool) -> None:
-        nonlocal disposal
-        disposal = retention.disposal(end, was_up=was_up)
-        if not directory.has_files():
-            disposal = Disposal.REMOVE
+        nonlocal is_kept
+        # A start that was interrupted before etcd ran has stored nothing.
+        has_data = was_up or retention.is_resumed or has_state(directory.path)
+        is_kept = retention.keeps(end, was_up=was_up) and has_data and directory.has_files()
 
     def going_down() -> None:
         # A suspended process would neither exit nor report the exit of others.
@@ -160,21 +160,16 @@ def supervise(
     except UsageError:
         raise
     except PodwireError as error:
-        if disposal is Disposal.RENAME:
-            disposal = Disposal.KEEP  # where the error says that it is
-        is_kept = disposal is Disposal.KEEP
         raise PodwireError(_with_logs(error, plan, directory, is_kept=is_kept)) from None
     finally:
         _release(credentials, (channel, listener), zygote)
-        notice = _dispose(directory, disposal)
+        notice = _dispose(directory, is_kept=is_kept)
     return Ended(reason, notice)
 
 
-def _dispose(directory: ClusterDirectory, disposal: Disposal) -> str:
+def _dispose(directory: ClusterDirectory, *, is_kept: bool) -> str:
     """Unlock the directory of a cluster that has stopped; returns how to resume it, or ""."""
-    if disposal is Disposal.RENAME:
-        return release_renamed(directory)
-    if disposal is Disposal.REMOVE:
+    if not is_kept:
         directory.remove()
         return ""
     directory.leave()
@@ -286,13 +281,13 @@ async def _supervise(
     is_announced = False
 
     def on_signal(number: int) -> None:
-        loop.call_soon_threadsafe(supervisor.stop, _end_by_signal(plan, number))
+        loop.call_soon_threadsafe(supervisor.stop, End.SIGNAL)
 
     def up() -> None:
         nonlocal is_announced
         status = supervisor.status()
         if signals.first is not None:
-            return  # it interrupted the start, which must not rename a resumed cluster
+            return  # it interrupted the start
         is_announced = True
         if abort_descriptor is not None:
             loop.remove_reader(abort_descriptor)
@@ -323,15 +318,6 @@ async def _supervise(
     finally:
         on_end(supervisor.end or End.FAILURE, is_announced)
     return end_reason
-
-
-def _end_by_signal(plan: ClusterPlan, number: int) -> End:
-    if number == signal.SIGHUP:
-        return End.HANGUP
-    if number == signal.SIGTERM and plan.member is not None and not plan.is_disposable:
-        # An engine that restarts a machine must not delete the cluster.
-        return End.STOP
-    return End.SIGNAL
 
 
 async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:

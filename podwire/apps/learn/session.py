@@ -43,11 +43,15 @@ def check_vacant(cluster: str) -> None:
 
 
 def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
-    """Start a new cluster and break it; a failure or an interrupt removes it again."""
+    """Start a cluster under a vacant name and break it; a failure or an interrupt removes it."""
     with tempfile.NamedTemporaryFile("w", prefix="podwire-lesson-", suffix=".yaml") as file:
         file.write(lesson.cluster)
         file.flush()
-        run_podwire_now("up", f"--name={cluster}", "--detach", "--only-new", file.name)
+        try:
+            run_podwire_now("up", f"--name={cluster}", "--detach", "--only-new", file.name)
+        except (KeyboardInterrupt, SystemExit):
+            remove(cluster)  # an interrupted "up" keeps it, but it is no lesson yet
+            raise
     try:
         Progress(name, source).save(cluster)
         objects = asyncio.run(_prepare(cluster, lesson, name))

@@ -23,10 +23,10 @@ from podwire.cluster.state.directory import DISPOSABLE, ClusterDirectory
 from podwire.cluster.state.log_lines import LogLines
 from podwire.cluster.state.retention import RetentionPolicy, Start
 from podwire.cluster.state.stored import (
-    has_state,
     open_directory,
     read_record,
     reject_existing,
+    stored_request,
     with_changed_nodes,
 )
 from podwire.cluster.supervisor.capacity import find_capacity, shortage
@@ -41,7 +41,7 @@ from podwire.emulator.host.watched_process import parent_process
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from podwire.cluster.spec.cluster_file import ClusterSpec
@@ -74,11 +74,11 @@ def open_for(
     directory: ClusterDirectory, request: Request, spec: ClusterSpec, *, fresh: bool
 ) -> tuple[Start, str]:
     """``open_directory``, with a notice if ``podwire kind`` loses the stored cluster."""
-    stored = read_record(directory.path) if not fresh and has_state(directory.path) else None
+    stored = None if fresh else stored_request(directory.path)
     start, resume_text = open_directory(directory, spec, fresh=fresh)
     if stored is None:
         return start, resume_text
-    notice = takeover_notice(spec.name, stored.request, request, is_renamed=start is Start.ASIDE)
+    notice = takeover_notice(spec.name, stored, request)
     return start, f"{resume_text}\n{notice}".strip()
 
 
@@ -86,8 +86,9 @@ def begin(args: argparse.Namespace) -> Lifetime:
     """Handle the signals that end a start, and read the options of ``add_lifetime_options``."""
     # Clean up on these signals, too, while no ``StopSignals`` records them.
     signal.signal(signal.SIGTERM, _exit_on_signal)
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
-        signal.signal(signal.SIGHUP, _exit_on_signal)
+    for number in (signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) != signal.SIG_IGN:  # as by nohup, or in a background job
+            signal.signal(number, _exit_on_signal)
     parent = parent_process() if args.with_parent else None
     return Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
 
@@ -123,6 +124,7 @@ def run_cluster(
     fresh: bool,
     detach: bool,
     only_new: bool = False,
+    kept: Sequence[str] = (),
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
     after_detach: Callable[[StopSignals], None] = lambda signals: None,
 ) -> int:
@@ -130,7 +132,8 @@ def run_cluster(
 
     ``request`` is what it was made from; ``started_at`` is when the command began.  In the
     foreground, ``after_up`` is called when the cluster is up; it must not block.  Otherwise,
-    ``after_detach`` is called then, while signals are still recorded.
+    ``after_detach`` is called then, while signals are still recorded.  ``kept`` names the flags
+    that ``request`` has from the stored cluster.
     """
     reject_other_version(spec.name)
     lifetime = begin(args)
@@ -148,8 +151,9 @@ def run_cluster(
             if start is Start.RESUMED:
                 request = with_changed_nodes(directory.path, request)
                 spec = request.spec()
+                if kept:
+                    resume_text += f"\nIt keeps its earlier {', '.join(kept)}."
             retention = RetentionPolicy(
-                in_foreground=not detach,
                 is_resumed=start is Start.RESUMED,
                 is_disposable=fresh and args.with_parent,
             )
@@ -164,7 +168,9 @@ def run_cluster(
             if retention is not None:
                 abort_start(directory, retention)
             raise
-        code = run_plan(plan, directory, lifetime, retention, signals, started_at, after_up)
+        code = run_plan(
+            plan, directory, lifetime, retention, signals, started_at, after_up, detach=detach
+        )
         if detach:
             after_detach(signals)
         return code
@@ -198,6 +204,8 @@ def run_plan(
     signals: StopSignals,
     started_at: float,
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
+    *,
+    detach: bool,
 ) -> int:
     """Run the processes of a prepared directory, while ``signals`` is recording.
 
@@ -208,18 +216,19 @@ def run_plan(
     from podwire.map.feeds import with_feeds
 
     progress = Progress()
-    if not retention.in_foreground:
+    if detach:
         return run_detached(plan, directory, lifetime, retention, signals, progress, started_at)
 
     going_down = threading.Event()
     was_up = False
+    where = "" if plan.runs_servers else " on this machine"
 
     def on_up(status: ClusterStatus) -> None:
         nonlocal was_up
         was_up = True
         progress.finish()
         print(next_steps(plan, lifetime, time.monotonic() - started_at))
-        print(_prompt(plan, retention), flush=True)
+        print(f"Press Ctrl-C to stop the cluster{where}.", flush=True)
         # In a thread: a terminal that stops reading must not stop the cluster.
         arguments = (plan.log("supervisor").parent, going_down)
         threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
@@ -242,21 +251,13 @@ def run_plan(
         )
     finally:
         progress.finish()
-    where = "" if plan.runs_servers else " on this machine"
-    print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
+    result = f"{'stopped' if end.notice else 'down'}{where}"
+    print(f"cluster {plan.spec.name!r} is {result}" + (f": {end.reason}" if end.reason else ""))
     if end.notice:
         print(end.notice)
     if not was_up and signals.first == signal.SIGINT:
         raise KeyboardInterrupt
     return 0
-
-
-def _prompt(plan: ClusterPlan, retention: RetentionPolicy) -> str:
-    """Describe what Ctrl-C does to a cluster in the foreground."""
-    what = "the cluster" if plan.runs_servers else "this machine's part of the cluster"
-    if retention.is_resumed and (plan.runs_servers or plan.nodes):
-        return f"Press Ctrl-C to stop {what} and keep it under another name."
-    return f"Press Ctrl-C to stop and remove {what}."
 
 
 def _show_logs(folder: Path, stop: threading.Event) -> None:

@@ -12,10 +12,14 @@ from podwire.agents import networks
 from podwire.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.cli.selection import DEFAULTS, shell_cluster
-from podwire.cluster.spec.cluster_file import has_name, kubernetes_option
+from podwire.cluster.spec.cluster_file import has_name, kubernetes_option, stated_text
+from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.spec.options import FLAGS, ClusterOptions
 from podwire.cluster.spec.request import Request, topology_option, with_absolute_files
+from podwire.cluster.spec.resumed_request import kept_flags, resuming
 from podwire.cluster.spec.topology_field import with_file
+from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.stored import conflict, stored_request
 from podwire.emulator.base.commands import DEFAULT_CLUSTER, selected_cluster
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
@@ -58,7 +62,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--fresh",
         action="store_true",
-        help="delete a stopped cluster of this name and start an empty one (default: resume it)",
+        help="delete a stopped cluster of this name and start an empty one (default: resume it, "
+        "with the settings that are not given again)",
     )
     parser.add_argument(
         "--only-new", action="store_true", help="fail if a stopped cluster has this name"
@@ -68,7 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--detach",
         action="store_true",
         help="run in the background, and return when the cluster is ready (default: run until "
-        "Ctrl-C, which removes a new cluster and renames a resumed one to NAME-old)",
+        "Ctrl-C or another signal, which stops the cluster and keeps its data)",
     )
     add_lifetime_options(parser)
     # The mapping of a podwire.Cluster: errors do not name it, and no path is relative to it.
@@ -97,6 +102,8 @@ def add_flag(parser: argparse.ArgumentParser, option: str, *, fallback: str = ""
     form: dict[str, Any] = {"metavar": flag.metavar, "choices": flag.choices, "type": flag.parse}
     if flag.is_switch:
         form = {"action": "store_true" if flag.switch_value else "store_false"}
+    if flag.is_negatable:
+        form = {"action": argparse.BooleanOptionalAction}
     default = ClusterOptions._field_defaults[option]
     parser.add_argument(flag.name, dest=option, default=default, help=text, **form)
     if option == "topology":
@@ -131,7 +138,8 @@ def run(args: argparse.Namespace) -> int:
     if args.build:
         raise UsageError("--build requires --from")
     with importing("podwire.agents.pod_network"):
-        request, spec = request_of(args)
+        given = _request(args)
+        request, spec = _resumed_or_new(given, args)
     return run_cluster(
         request,
         spec,
@@ -140,7 +148,27 @@ def run(args: argparse.Namespace) -> int:
         fresh=args.fresh,
         detach=args.detach,
         only_new=args.only_new,
+        kept=kept_flags(given, request),
     )
+
+
+def _resumed_or_new(given: Request, args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
+    """Return what to start: the user's request, completed by a stored cluster's settings."""
+    with name_file_in_errors(args.file):
+        name = given.name or stated_text(given.text, "name") or DEFAULT_CLUSTER
+        check_cluster_name(name)
+    directory = ClusterDirectory(name)
+    stored = None if args.fresh or args.only_new else stored_request(directory.path)
+    if stored is None or directory.is_running():
+        with name_file_in_errors(args.file):
+            return given, given.spec()
+    request = resuming(given, stored)
+    try:
+        with name_file_in_errors(args.file):
+            spec = request.spec()
+    except UsageError as error:
+        raise conflict(directory.path, f"cannot resume with these settings ({error})") from None
+    return request, spec
 
 
 def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
-import os
-import signal
 import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
@@ -23,6 +22,7 @@ from podwire.cluster.state.directory import ClusterDirectory
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.base.text.printable import printable
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import key_of
@@ -69,7 +69,7 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
             asyncio.run(_load(blueprint, cluster.kubeconfig))
         except UsageError as error:
             failures.append(error)
-            os.kill(os.getpid(), signal.SIGTERM)
+            asyncio.run(_take_down(cluster))
         except (PodwireError, OSError) as error:  # also if the user stops the cluster meanwhile
             print(f"podwire: --from: the input is not loaded completely: {error}", file=sys.stderr)
 
@@ -80,8 +80,8 @@ def run_from(request: Request, args: argparse.Namespace, started_at: float) -> i
         directory = ClusterDirectory(spec.name)
         try:
             signals.run(_load(blueprint, directory.path / "kubeconfig"))
-        except BaseException:
-            end_cluster(directory)
+        except BaseException as error:
+            end_cluster(directory, keep=not isinstance(error, UsageError))
             raise
 
     spec = request.spec()
@@ -109,6 +109,12 @@ def _with_options(file: dict[str, Any], request: Request) -> dict[str, Any]:
         network = file.get("network", {})
         file["network"] = (network if isinstance(network, dict) else {"type": network}) | fields
     return file
+
+
+async def _take_down(cluster: ClusterPlan) -> None:
+    with contextlib.suppress(PodwireError, OSError):  # it is stopping already
+        async with SupervisorClient(cluster.socket("supervisor")) as supervisor:
+            await supervisor.down()
 
 
 async def _load(blueprint: Blueprint, kubeconfig: Path) -> None:

@@ -93,7 +93,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         with interrupts_deferred():
             is_resumed, notice = application.open_directory(directory, applicant, offer)
-            retention = RetentionPolicy(in_foreground=not args.detach, is_resumed=is_resumed)
+            retention = RetentionPolicy(is_resumed=is_resumed)
         if notice:
             print(notice, flush=True)
         try:
@@ -111,7 +111,9 @@ def run(args: argparse.Namespace) -> int:
             abort_start(directory, retention)
         raise
     with recording:
-        return launcher.run_plan(plan, directory, lifetime, retention, signals, started_at)
+        return launcher.run_plan(
+            plan, directory, lifetime, retention, signals, started_at, detach=args.detach
+        )
 
 
 def _exit_immediately(number: int, frame: object) -> NoReturn:

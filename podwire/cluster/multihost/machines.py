@@ -12,7 +12,7 @@ from podwire.cluster.multihost.first.shutdown import end_members
 from podwire.cluster.multihost.keeper import RosterKeeper
 from podwire.cluster.multihost.member.follower import Follower
 from podwire.cluster.multihost.sharing.service import Sharing
-from podwire.cluster.state.retention import Disposal, End
+from podwire.cluster.state.retention import End
 from podwire.cluster.state.stored import record_rejection
 from podwire.emulator.host.sockets.health import health_server
 
@@ -90,18 +90,14 @@ class Machines:
             self._supervisor.fail(f"{type(error).__name__}: {error}")
 
     async def close(self, retention: RetentionPolicy | None) -> None:
-        """Stop the tasks; notify the other machines first if the cluster loses its name."""
+        """Stop the tasks; notify the other machines first if the cluster is deleted."""
         supervisor = self._supervisor
         if supervisor.rejection is not None:
             record_rejection(supervisor.plan.directory, supervisor.rejection)
         end = supervisor.end or End.FAILURE
-        disposal = Disposal.KEEP
-        if retention is not None:
-            disposal = retention.disposal(end, was_up=supervisor.was_up)
-        if disposal is not Disposal.KEEP:
+        if retention is not None and not retention.keeps(end, was_up=supervisor.was_up):
             if self._follower is None:
-                keep = disposal is Disposal.RENAME
-                await end_members(supervisor.plan, self.sharing.peers, self._log, keep=keep)
+                await end_members(supervisor.plan, self.sharing.peers, self._log)
             else:
                 await self._follower.leave()
         for task in self._tasks:

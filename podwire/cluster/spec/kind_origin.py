@@ -40,17 +40,11 @@ def looks_generated(name: str, request: Request) -> bool:
     return not has_options and re.match(generated, text) is not None
 
 
-def takeover_notice(name: str, stored: Request, wanted: Request, *, is_renamed: bool) -> str:
+def takeover_notice(name: str, stored: Request, wanted: Request) -> str:
     """The notice for the user if ``podwire up`` takes a cluster from ``podwire kind``; else ""."""
-    if not is_from_kind(name, stored) or (not is_renamed and is_from_kind(name, wanted)):
+    if not is_from_kind(name, stored) or is_from_kind(name, wanted):
         return ""
-    if not is_renamed:
-        return (
-            "The cluster was created by 'podwire kind', which no longer lists or deletes it, "
-            "because it now has another cluster file."
-        )
     return (
-        "The stored cluster was created by 'podwire kind', which does not list or delete it under "
-        f"its new name. The kubeconfig context 'kind-{name}' no longer works; use 'podwire env' or "
-        "'podwire kubectl' with the new name instead."
+        "The cluster was created by 'podwire kind', which no longer lists or deletes it, "
+        "because it now has another cluster file."
     )

@@ -1,6 +1,6 @@
 """Decides whether ``podwire up`` resumes a stored cluster, and which files remain after a stop.
 
-The module is pure; ``stored.py`` reads and moves the files.
+The module is pure; ``stored.py`` reads the files.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ class Start(Enum):
 
     EMPTY = "empty"
     RESUMED = "resumed"
-    # Empty, after the stored cluster was given another name.
-    ASIDE = "aside"
+    # The stored cluster cannot run with the wanted settings.
+    CONFLICT = "conflict"
 
 
 def choose_start(
@@ -54,7 +54,7 @@ def choose_start(
         if isinstance(stored, Traces)
         else differences(stored, wanted)
     )
-    return (Start.ASIDE if found else Start.RESUMED), found
+    return (Start.CONFLICT if found else Start.RESUMED), found
 
 
 def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
@@ -120,7 +120,7 @@ def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ..
 
 
 def name_aside(name: str, taken: Iterable[str]) -> str:
-    """The name that a stored cluster gets when another one takes its own."""
+    """The name that a member's part of a cluster gets when the first machine starts another one."""
     taken = set(taken)
     for number in range(1, 1000):
         suffix = "-old" if number == 1 else f"-old{number}"
@@ -137,41 +137,26 @@ class End(Enum):
 
     DOWN = "podwire down"
     STOP = "podwire stop"
-    # SIGINT or SIGTERM
     SIGNAL = "a signal"
-    HANGUP = "the end of its terminal"
     LIFETIME = "its lifetime"
     # The caller that waited for its start has exited.
     ABORTED = "a start that was given up"
     FAILURE = "a failure"
 
 
-class Disposal(Enum):
-    """What happens to the files of a cluster that has stopped."""
-
-    KEEP = "keep"
-    # Keep them under another name, so that the next ``podwire up`` starts empty.
-    RENAME = "rename"
-    REMOVE = "remove"
-
-
 class RetentionPolicy(NamedTuple):
     """Decides whether the files of a cluster stay after its end."""
 
-    # It runs in a terminal, where Ctrl-C frees its name.
-    in_foreground: bool
     # It had objects when it started.
     is_resumed: bool = False
     # It starts empty each time and stops with a process, as that of a demo or of tests.
     is_disposable: bool = False
 
-    def disposal(self, end: End, *, was_up: bool) -> Disposal:
-        """Return what happens to the files after ``end``."""
-        if end is End.DOWN or (end in (End.LIFETIME, End.SIGNAL) and self.is_disposable):
-            return Disposal.REMOVE
-        # A new cluster that did not come up was never used.
-        if not was_up:
-            return Disposal.KEEP if self.is_resumed else Disposal.REMOVE
-        if end is End.SIGNAL and self.in_foreground:
-            return Disposal.RENAME if self.is_resumed else Disposal.REMOVE
-        return Disposal.KEEP
+    def keeps(self, end: End, *, was_up: bool) -> bool:
+        """Return whether the files stay after ``end``."""
+        if end is End.DOWN:
+            return False
+        if self.is_disposable:
+            return was_up and end in (End.STOP, End.FAILURE)
+        # A new cluster that cannot start must not block the corrected command.
+        return was_up or self.is_resumed or end is not End.FAILURE

@@ -46,6 +46,12 @@ def read_record(directory: Path) -> Record | None:
     return record._replace(request=record.request._replace(network=network))
 
 
+def stored_request(directory: Path) -> Request | None:
+    """Return what a cluster that can resume was started with; None if that is unknown."""
+    record = read_record(directory) if has_state(directory) else None
+    return None if record is None else record.request
+
+
 def write_record(directory: Path, record: Record) -> None:
     """Write it; raises OSError."""
     replace_file(directory / RECORD, record.to_json().encode())
@@ -81,7 +87,7 @@ def holds_user_data(directory: Path) -> bool:
     """True for a cluster, running or stopped, unless it was made to be thrown away."""
     if (directory / DISPOSABLE).exists():
         return False
-    return has_state(directory) or _has_volumes(directory)
+    return has_state(directory) or _has_node_files(directory)
 
 
 def reject_existing(directory: Path) -> None:
@@ -93,10 +99,10 @@ def reject_existing(directory: Path) -> None:
         )
 
 
-def _has_volumes(directory: Path) -> bool:
-    """True if a node has files of provisioned volumes."""
+def _has_node_files(directory: Path) -> bool:
+    """True if a node has run; any of its directories can be a volume."""
     nodes = directory / "nodes"
-    return any(_names(nodes / node / PROVISIONED_VOLUMES) for node in _names(nodes))
+    return any(_names(nodes / node) for node in _names(nodes))
 
 
 def record_rejection(directory: Path, reason: str | None) -> None:
@@ -134,11 +140,12 @@ def open_directory(
     name, path = directory.name, directory.path
     stored: ClusterSpec | Traces | None = None
     before_changes: ClusterSpec | None = None
-    if not fresh and not has_state(path) and _has_volumes(path):
-        # Its components were started one by one, with an external etcd.
+    if not fresh and not has_state(path) and _has_node_files(path):
+        # Its components were started one by one, or the record of its external etcd is damaged.
         raise UsageError(
-            f"{path / 'nodes'} contains persistent volume files of an earlier cluster {name!r}, "
-            "which 'podwire up' cannot resume; choose another name, or delete them with --fresh"
+            f"{path / 'nodes'} contains the volumes and other files of an earlier cluster "
+            f"{name!r}, which 'podwire up' cannot resume; choose another name, or delete them with "
+            "--fresh"
         )
     if not fresh and has_state(path):
         record = read_record(path)
@@ -152,6 +159,8 @@ def open_directory(
     if before_changes is not None and before_changes.nodes == wanted.nodes:
         stored = before_changes
     start, found = choose_start(stored, wanted, fresh=fresh)
+    if start is Start.CONFLICT:
+        raise conflict(path, f"differs in {' and '.join(found)}")
     warnings = spec_warnings(wanted) + underlay_warnings()
     warning = "".join(f"\nWarning: {text}." for text in warnings)
     if start is Start.RESUMED:
@@ -164,16 +173,17 @@ def open_directory(
             f"their addresses.\n'{suggest('up', '--fresh')}' starts empty."
         )
         return start, notice + warning
-    notice = ""
-    if start is Start.ASIDE:
-        aside = move_aside(directory)
-        notice = (
-            f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
-            "empty.\n"
-            f"The stored one was renamed to {_new_place(aside)}"
-        )
     directory.make(wanted.components())
-    return start, (notice + warning).lstrip()
+    return start, warning.lstrip()
+
+
+def conflict(directory: Path, problem: str) -> UsageError:
+    """Return the error for options that the stored cluster cannot resume with."""
+    return UsageError(
+        f"the stored cluster {directory.name!r} {problem}, and was not changed: "
+        f"{how_to_go_on(directory)}; to start an empty one, add --fresh, which deletes the stored "
+        "one, or choose another --name"
+    )
 
 
 def _reject_other_control_plane(directory: Path, wanted: ClusterSpec) -> None:
@@ -198,63 +208,6 @@ def move_aside(directory: ClusterDirectory) -> str:
     aside = name_aside(directory.name, taken)
     directory.move_to(aside)
     return aside
-
-
-def _new_place(name: str) -> str:
-    """Describe where a renamed cluster is, with the commands for it."""
-    return (
-        f"{name!r}, in {home() / name}:\n"
-        f"  podwire start --name {name}   resumes it\n"
-        f"  podwire down --name {name}    removes it"
-    )
-
-
-def release_renamed(directory: ClusterDirectory) -> str:
-    """Keep a cluster that has stopped under another name, and unlock it; returns a notice.
-
-    If it cannot be renamed, it keeps its name.
-    """
-    from podwire.cluster.spec.plan import preferred_range
-
-    record = read_record(directory.path)
-    if is_member(directory.path) and not _names(directory.path / "nodes"):
-        directory.remove()  # a machine without nodes has left the cluster
-        return ""
-    try:
-        name = move_aside(directory)
-    except UsageError as error:
-        directory.leave()
-        return f"It could not be renamed ({error}), and stays: {how_to_go_on(directory.path)}"
-    directory.remove()  # only the lock file is left
-    notice = f"It was resumed, so it is kept as {_new_place(name)}"
-    if record is None:
-        return notice
-    if _is_independent(record.request):
-        # The next cluster with the old name gets the old addresses, and both can run.
-        with contextlib.suppress(OSError):
-            write_record(home() / name, record._replace(loopback_range=preferred_range(name)))
-    return "\n".join((notice, *_remarks_on_renaming(record.request, directory.name)))
-
-
-def _is_independent(request: Request) -> bool:
-    """Return whether the directory has the whole cluster."""
-    return not (request.etcd_endpoints or request.listen or request.first)
-
-
-def _remarks_on_renaming(request: Request, old_name: str) -> list[str]:
-    """Explain what a renamed cluster has outside its directory."""
-    remarks = []
-    if request.etcd_endpoints and request.first is None:
-        remarks.append(
-            "Its objects stay in the external etcd: a new cluster with that etcd gets them too, "
-            "and only one of the two can run."
-        )
-    if request.listen and request.first is None:
-        remarks.append(
-            f"It needs {request.listen} to resume. Its other machines keep the old name: resume "
-            f"each with 'podwire start --name {old_name}'."
-        )
-    return remarks
 
 
 def with_changed_nodes(directory: Path, request: Request) -> Request:

@@ -164,6 +164,7 @@ def test_an_aborted_start_leaves_no_processes(nothing: Podwire, way: list[str], 
         up.terminate()
         assert up.wait(timeout=60) in (0, 143)
     wait_for("nothing is left", lambda: not processes_of(nothing.name))
+    nothing.podwire("down")
 
 
 def test_a_cluster_can_be_taken_down_early_in_startup(nothing: Podwire) -> None:

@@ -63,9 +63,7 @@ def test_nohup_keeps_a_cluster_when_its_terminal_closes(home: Path) -> None:
     ) as up:
         try:
             assert up.stdout is not None
-            assert any(
-                line == "Press Ctrl-C to stop and remove the cluster.\n" for line in up.stdout
-            )
+            assert any(line == "Press Ctrl-C to stop the cluster.\n" for line in up.stdout)
             up.send_signal(signal.SIGHUP)
             status = podwire.status()
             assert status["up"]

@@ -57,23 +57,41 @@ def interrupt(podwire: Podwire, moment: str, *options: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("moment", "options"),
+    "moment",
     [
-        ("import cli.main", ()),
-        ("import lifecycle.launcher", ()),
-        ("os.mkdir logs", ()),
-        ("os.fork", ()),
-        ("os.fork", ("--detach",)),
-        (IN_THE_CREDENTIALS_HELPER, ()),
-        (IN_THE_SUPERVISOR, ("--detach",)),
-        ("open node-0.log", ()),
+        "import cli.main",
+        "import lifecycle.launcher",
+        "os.mkdir logs",
+        "os.fork",
     ],
 )
-def test_a_new_cluster_leaves_nothing(
+def test_a_new_cluster_leaves_nothing_before_etcd_runs(tmp_path: Path, moment: str) -> None:
+    interrupt(Podwire(tmp_path, f"int{os.getpid()}"), moment)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_new_cluster_is_kept_once_it_may_have_objects(tmp_path: Path) -> None:
+    podwire = Podwire(tmp_path, f"int{os.getpid()}")
+    try:
+        interrupt(podwire, "open node-0.log")
+        assert "resumes with all its objects" in podwire.podwire("up", "--detach").out
+        assert len(podwire.status()["nodes"]) == 1
+    finally:
+        podwire.podwire("down")
+
+
+@pytest.mark.parametrize(
+    ("moment", "options"), [("os.fork", ("--detach",)), (IN_THE_CREDENTIALS_HELPER, ())]
+)
+def test_a_start_that_is_interrupted_while_etcd_starts_blocks_no_later_one(
     tmp_path: Path, moment: str, options: tuple[str, ...]
 ) -> None:
-    interrupt(Podwire(tmp_path, f"int{os.getpid()}"), moment, *options)
-    assert list(tmp_path.iterdir()) == []
+    podwire = Podwire(tmp_path, f"int{os.getpid()}")
+    try:
+        interrupt(podwire, moment, *options)
+        podwire.podwire("up", "--nodes", "1", "--detach")
+    finally:
+        podwire.podwire("down")
 
 
 def test_a_resumed_cluster_keeps_its_data(tmp_path: Path) -> None:

@@ -139,7 +139,7 @@ def test_ctrl_c_interrupts_a_command_without_output(tmp_path: Path, after_s: flo
         up.send_signal(signal.SIGINT)
         assert up.stderr.read() == ""
         assert up.wait(ANSWER_S) in (130, -signal.SIGINT)
-    assert answer(podwire, "down").out == f"cluster {podwire.name!r} is not running\n"
+    assert "not running" in answer(podwire, "down").out
 
 
 # As an installation's script does it.

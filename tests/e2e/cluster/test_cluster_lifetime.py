@@ -67,7 +67,7 @@ def test_a_foreground_cluster_reports_that_its_directory_was_removed(podwire: Po
         assert up.stdout is not None
         assert up.stderr is not None
         for line in up.stdout:
-            if line == "Press Ctrl-C to stop and remove the cluster.\n":
+            if line == "Press Ctrl-C to stop the cluster.\n":
                 break
         directory = podwire.home / podwire.name
         shutil.rmtree(directory)
@@ -105,7 +105,7 @@ def test_a_cluster_stops_when_its_parent_process_exits(podwire: Podwire, way: st
         text=True,
     ) as parent:
         assert parent.stdout is not None
-        last = "up\n" if way == "--detach" else "Press Ctrl-C to stop and remove the cluster.\n"
+        last = "up\n" if way == "--detach" else "Press Ctrl-C to stop the cluster.\n"
         for line in parent.stdout:
             if line == last:
                 break

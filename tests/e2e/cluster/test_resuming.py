@@ -141,7 +141,6 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stored]:
     made = Stored(tmp_path_factory.mktemp("it's [bold] home"), "flannel")
     yield made
     made.podwire.podwire("down")
-    Podwire(made.podwire.home, f"{made.podwire.name}-old").podwire("down")
     left = [entry.name for entry in made.podwire.home.iterdir()]
     assert [name for name in left if made.podwire.name in name] == []
 
@@ -204,53 +203,34 @@ def test_a_cluster_whose_loopback_range_was_taken_moves_with_a_warning(stored: S
     stored.works_as_before()
 
 
-def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None:
-    """The stored cluster can still resume, but under another name and so at other addresses."""
+def test_up_rejects_conflicting_options_and_resumes_without_options(stored: Stored) -> None:
     podwire = stored.podwire
     podwire.podwire("stop")
-    said = podwire.podwire("up", "--nodes", "1", "--detach").out
-    old = f"{podwire.name}-old"
-    assert f"The stored cluster {podwire.name!r} differs in nodes: the new one starts empty" in said
-    assert str(podwire.home / old) in said
-    assert podwire.get("deployments")["items"] == []
-    podwire.podwire("down")
-    other = Podwire(podwire.home, old)
-    stored.note_warnings(other.podwire("start").err)
-    other.env["KUBECONFIG"] = other.podwire("kubeconfig").out.strip()
-    assert [item["metadata"]["name"] for item in other.get("deployments")["items"]] == ["web"]
-    other.podwire("stop")
-    # It is unaffected by taking down the cluster that now has its name.
-    (podwire.home / old).rename(podwire.home / podwire.name)
-    stored.resume("start")
+    rejected = podwire.podwire("up", "--nodes", "1", "--detach", check=False)
+    assert rejected.code == 2
+    assert f"the stored cluster {podwire.name!r} differs in nodes" in rejected.err
+    assert f"'podwire start --name {podwire.name}' resumes it" in rejected.err
+    assert "It keeps its earlier --nodes, --network" in stored.resume("up", "--detach")
     stored.works_as_before()
 
 
-def test_ctrl_c_keeps_a_resumed_cluster_under_another_name(stored: Stored) -> None:
-    podwire, old = stored.podwire, Podwire(stored.podwire.home, f"{stored.podwire.name}-old")
-    old.podwire("down")  # an earlier test has renamed that directory, but not its lock file
+def test_ctrl_c_keeps_a_resumed_cluster_with_its_volumes(stored: Stored) -> None:
+    podwire = stored.podwire
     podwire.kubectl("apply", "-f", "-", stdin=json.dumps(VOLUME_USER))
     podwire.kubectl("wait", "--for=condition=Ready", "pod/writer", "--timeout=60s")
     podwire.kubectl("exec", "writer", "--", "sh", "-c", "echo kept > /data/file")
     podwire.podwire("stop")
-    options = ("--name", podwire.name, "--network", stored.network, "--nodes", "2", "--no-dns")
-    command = [sys.executable, "-m", "podwire", "up", *options]
+    command = [sys.executable, "-m", "podwire", "up", "--name", podwire.name]
     with subprocess.Popen(command, env=podwire.env, stdout=subprocess.PIPE, text=True) as up:
         assert up.stdout is not None
-        assert "keep it under another name" in next(line for line in up.stdout if "Ctrl-C" in line)
+        assert any("Ctrl-C" in line for line in up.stdout)
         up.send_signal(signal.SIGINT)
-        assert f"podwire start --name {old.name} " in up.stdout.read()
+        assert f"'podwire start --name {podwire.name}' resumes it" in up.stdout.read()
         assert up.wait(60) == 0
-    assert RESUMES not in podwire.podwire("up", *stored.up).out
-    assert podwire.get("deployments")["items"] == []
-    old.podwire("start")
-    old.env["KUBECONFIG"] = old.podwire("kubeconfig").out.strip()
-    read = ("exec", "writer", "--", "cat", "/data/file")
-    wait_for("the volume's file", lambda: old.kubectl(*read, check=False).out == "kept\n")
-    old.kubectl("delete", "pod/writer", "--now")
-    old.podwire("stop")
-    podwire.podwire("down")
-    (podwire.home / old.name).rename(podwire.home / podwire.name)
     stored.resume("start")
+    read = ("exec", "writer", "--", "cat", "/data/file")
+    wait_for("the volume's file", lambda: podwire.kubectl(*read, check=False).out == "kept\n")
+    podwire.kubectl("delete", "pod/writer", "--now")
     stored.on_host, stored.has_moved = stored.host_addresses(), False
     stored.works_as_before()
 
@@ -286,26 +266,33 @@ def test_every_network_comes_back_with_its_addresses(
         stored.podwire.podwire("down")
 
 
-@pytest.mark.thorough("15-*")
-@pytest.mark.parametrize(
-    ("number", "is_kept"), [(signal.SIGINT, False), (signal.SIGTERM, False), (signal.SIGHUP, True)]
-)
-def test_in_the_foreground_ctrl_c_removes_a_cluster(
-    tmp_path: Path, number: signal.Signals, is_kept: bool
-) -> None:
+@pytest.mark.thorough("SIGINT", "SIGHUP")
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"])
+def test_signals_to_all_processes_keep_a_new_cluster(tmp_path: Path, name: str) -> None:
     podwire = Podwire(tmp_path, f"rt{os.getpid()}")
+    number = signal.Signals[name]
     command = [sys.executable, "-m", "podwire.cli.main", "up", "--name", podwire.name]
-    with subprocess.Popen(
-        [*command, "--nodes", "1"], env=podwire.env, stdout=subprocess.PIPE, text=True
-    ) as up:
-        assert up.stdout is not None
-        assert any(line == "Press Ctrl-C to stop and remove the cluster.\n" for line in up.stdout)
-        up.send_signal(number)
-        said = up.stdout.read()
-        assert up.wait(20) == 0
-    first, _, more = said.partition("\n")
-    assert first == f"cluster {podwire.name!r} is down"
-    assert ("podwire start" in more) == bool(more) == is_kept
-    assert (podwire.home / podwire.name).exists() == is_kept
-    assert processes_of(podwire.name) == []
-    assert podwire.podwire("down").code == 0
+    try:
+        with subprocess.Popen(
+            [*command, "--nodes", "1", "--no-dns"],
+            env=podwire.env,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+            preexec_fn=lambda: signal.signal(number, signal.SIG_DFL),
+        ) as up:
+            assert up.stdout is not None
+            assert any(line == "Press Ctrl-C to stop the cluster.\n" for line in up.stdout)
+            podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+            podwire.kubectl("create", "configmap", "notes")
+            os.killpg(up.pid, number)
+            up.send_signal(signal.SIGTERM)  # a second one, during the shutdown
+            said = up.stdout.read()
+            assert up.wait(60) == 0
+        assert said.startswith(f"cluster {podwire.name!r} is stopped\n'podwire start")
+        assert processes_of(podwire.name) == []
+        assert RESUMES in podwire.podwire("up", "--detach").out
+        assert podwire.kubectl("get", "configmap/notes", "-o", "name").out == "configmap/notes\n"
+        assert len(podwire.status()["nodes"]) == 1
+    finally:
+        podwire.podwire("down")

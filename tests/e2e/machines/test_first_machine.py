@@ -173,10 +173,10 @@ def resumed_and_interrupted(host: Host, *words: str) -> Iterator[None]:
     """
     host.podwire("stop")
     with host.spawn([sys.executable, "-m", "podwire", *words], stdout=subprocess.PIPE) as process:
-        assert "another name" in next(line for line in process.stdout if "Ctrl-C" in line)
+        assert any("Ctrl-C" in line for line in process.stdout)
         host.run(["sh", "-c", f"kill -INT {host.status()['supervisor']['pid']}"])
         yield
-        assert "podwire start --name podwire-old " in process.stdout.read()
+        assert "'podwire start --name podwire' resumes it" in process.stdout.read()
 
 
 def interconnect_pid(host: Host) -> int:
@@ -190,17 +190,21 @@ def test_ctrl_c_keeps_the_parts_of_a_resumed_cluster() -> None:
         a.env["PODWIRE_TOKEN"] = TOKEN
         up(a, "--nodes", "1")
         assert join(b, a, "--nodes", "1").code == 0
-        # Members dial every few seconds, so Ctrl-C can come before b has reconnected.
+        with resumed_and_interrupted(a, "up"):
+            pass
+        a.podwire("start")
+        wait_for("b's node to reach a's", lambda: reaches(b, "node-1", "node-0"))
+
+        # Members dial every few seconds, so "down" can come before b has reconnected.
         interconnect, log = interconnect_pid(b), a.disk / "podwire/logs/supervisor.log"
+        a.podwire("stop")
         b.run(["sh", "-c", f"kill -STOP {interconnect}"])
-        with resumed_and_interrupted(a, "up", "--listen", a.ip, "--nodes", "1", "--no-dns"):
+        a.podwire("start")
+        with a.spawn([sys.executable, "-m", "podwire", "down"], stdout=subprocess.PIPE) as down:
             wait_for("a to wait for b", lambda: "waiting for machine b" in log.read_text())
             b.run(["sh", "-c", f"kill -CONT {interconnect}"])
-        wait_for("b to stop", lambda: "resumes it" in b.podwire("status", check=False).err)
-        a.podwire("up", "--detach", "--listen", f"{a.ip}:7444", "--nodes", "0")
-        a.podwire("start", "--name", "podwire-old")
-        b.podwire("start")
-        wait_for("b's node to reach a's", lambda: reaches(b, "node-1", "node-0"))
+            assert "is down" in down.stdout.read()
+        wait_for("b's files to go", lambda: not (b.disk / "podwire").exists())
 
 
 @pytest.mark.thorough(repeats="test_ctrl_c_keeps_the_parts_of_a_resumed_cluster")
@@ -212,6 +216,5 @@ def test_ctrl_c_keeps_the_part_of_a_resumed_member() -> None:
         assert join(b, a, "--nodes", "1").code == 0
         with resumed_and_interrupted(b, "machines", "join", a.ip):
             pass
-        b.podwire("start", "--name", "podwire-old")
-        b.env["KUBECONFIG"] = b.podwire("kubeconfig", "--name", "podwire-old").out.strip()
+        b.podwire("up", "--detach")
         assert nodes_of(b, "b") == ["node-0"]

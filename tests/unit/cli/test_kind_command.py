@@ -371,11 +371,10 @@ def test_a_cluster_of_an_earlier_version_uses_the_images_of_the_user(
 @pytest.mark.parametrize(
     ("stored", "wanted", "notice"),
     [
-        (marker("a") + UNMARKED, "name: a\n", "under its new name"),
-        (LOCAL_IMAGES + UNMARKED, "name: a\n", "under its new name"),
+        (LOCAL_IMAGES + UNMARKED, UNMARKED + "dns: false\n", "no longer lists"),
         (marker("a") + UNMARKED, UNMARKED, "no longer lists"),
         (marker("a") + UNMARKED, marker("a") + UNMARKED, None),
-        (UNMARKED, "name: a\n", None),
+        (UNMARKED, UNMARKED, None),
     ],
 )
 def test_up_reports_that_it_takes_a_cluster_from_kind(

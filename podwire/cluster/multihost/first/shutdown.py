@@ -1,4 +1,4 @@
-"""Ends the other machines when the first one deletes or renames the cluster."""
+"""Ends the other machines when the first one deletes the cluster."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 END_TIMEOUT_S: Final = 10.0
 
 
-async def end_members(plan: ClusterPlan, peers: Peers, log: logging.Logger, *, keep: bool) -> None:
-    """Stop each member that can be reached, and wait for it; with ``keep``, its files stay."""
+async def end_members(plan: ClusterPlan, peers: Peers, log: logging.Logger) -> None:
+    """Take down each member that can be reached, and wait for it."""
     assert plan.roster is not None
     names = [member.name for member in plan.roster.members[1:]]
     await asyncio.gather(*(_until_reconnected(name, peers, log) for name in names))
-    await asyncio.gather(*(_end(plan, name, keep=keep) for name in names))
+    await asyncio.gather(*(_end(plan, name) for name in names))
 
 
 async def _until_reconnected(machine: str, peers: Peers, log: logging.Logger) -> None:
@@ -40,10 +40,10 @@ async def _until_reconnected(machine: str, peers: Peers, log: logging.Logger) ->
         log.warning("machine %s has not reconnected; if it is running, stop it there", machine)
 
 
-async def _end(plan: ClusterPlan, machine: str, *, keep: bool) -> None:
+async def _end(plan: ClusterPlan, machine: str) -> None:
     socket = supervisor_socket(plan, machine)
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(END_TIMEOUT_S), SupervisorClient(socket) as member:
-            await (member.stop() if keep else member.down())
+            await member.down()
             async for _ in member.roster():
                 """The stream ends with the machine's interconnect, which stops after its nodes."""

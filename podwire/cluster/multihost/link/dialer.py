@@ -113,8 +113,7 @@ async def _connect(
             raise Rejected(f"{where}: {error.verify_message}; check both hosts' clocks") from None
         raise Rejected(
             f"{where}: not a machine of this cluster ({error.verify_message}); "
-            "if the cluster was re-created, join it again; if it was renamed, resume it there "
-            "and then here"
+            "if the cluster was re-created, join it again"
         ) from None
     except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
         raise ConnectionResetError(errno.ECONNRESET, f"{where} closed the connection") from None

@@ -27,7 +27,7 @@ async def test_only_a_member_that_never_linked_delays_the_end(
         links: Any = [{"machine": "lost", "route": route}, {"machine": "absent", "route": "down"}]
         peers.set_links(links)
     with caplog.at_level(logging.INFO):
-        await shutdown.end_members(plan, peers, logging.getLogger("test"), keep=True)
+        await shutdown.end_members(plan, peers, logging.getLogger("test"))
     assert caplog.messages == [
         "waiting for machine absent to reconnect",
         "machine absent has not reconnected; if it is running, stop it there",

@@ -144,6 +144,6 @@ def test_a_cluster_resumes_only_with_its_families() -> None:
     dual = record.request.spec()
     swapped = load_spec("{ipFamily: dual, serviceCIDR: 'fd00:10:96::/112'}")
     assert choose_start(dual, load_spec("ipFamily: dual"), fresh=False) == (Start.RESUMED, ())
-    assert choose_start(dual, swapped, fresh=False) == (Start.ASIDE, ("serviceCIDR",))
+    assert choose_start(dual, swapped, fresh=False) == (Start.CONFLICT, ("serviceCIDR",))
     for stored in (load_spec(None), Traces(networks=frozenset({"flannel"}))):
-        assert choose_start(stored, dual, fresh=False) == (Start.ASIDE, ("ipFamily",))
+        assert choose_start(stored, dual, fresh=False) == (Start.CONFLICT, ("ipFamily",))

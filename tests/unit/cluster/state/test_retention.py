@@ -9,7 +9,6 @@ import pytest
 
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.cluster.spec.names import check_cluster_name
-from podwire.cluster.spec.plan import preferred_range
 from podwire.cluster.spec.request import (
     FORMAT,
     REAL_FORMAT,
@@ -20,7 +19,6 @@ from podwire.cluster.spec.request import (
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.retention import (
     MAX_NAME,
-    Disposal,
     End,
     RetentionPolicy,
     Start,
@@ -29,9 +27,9 @@ from podwire.cluster.state.retention import (
     name_aside,
 )
 from podwire.cluster.state.stored import (
+    move_aside,
     open_directory,
     read_record,
-    release_renamed,
     save_to_disk,
     write_record,
 )
@@ -70,7 +68,7 @@ def test_an_unchanged_cluster_resumes_unless_fresh_is_set() -> None:
     ],
 )
 def test_another_cluster_is_named_by_its_fields(text: str, differs: list[str]) -> None:
-    assert choose_start(load_spec(text), PLAIN, fresh=False) == (Start.ASIDE, tuple(differs))
+    assert choose_start(load_spec(text), PLAIN, fresh=False) == (Start.CONFLICT, tuple(differs))
 
 
 def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
@@ -94,7 +92,7 @@ def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
 def test_a_cluster_without_a_record_is_recognized_by_its_files(
     traces: Traces, differs: tuple[str, ...]
 ) -> None:
-    start = Start.ASIDE if differs else Start.RESUMED
+    start = Start.CONFLICT if differs else Start.RESUMED
     assert choose_start(traces, PLAIN, fresh=False) == (start, differs)
 
 
@@ -110,29 +108,21 @@ def test_a_stored_cluster_gets_an_unused_name() -> None:
 
 
 @pytest.mark.parametrize("end", End)
-@pytest.mark.parametrize("in_foreground", [True, False])
-def test_only_down_or_a_foreground_signal_removes_a_cluster(end: End, in_foreground: bool) -> None:
-    disposal = RetentionPolicy(in_foreground=in_foreground).disposal(end, was_up=True)
-    removes = end is End.DOWN or (in_foreground and end is End.SIGNAL)
-    assert disposal is (Disposal.REMOVE if removes else Disposal.KEEP)
-
-
-@pytest.mark.parametrize("end", End)
-def test_only_down_removes_a_resumed_cluster(end: End) -> None:
-    detached = {End.DOWN: Disposal.REMOVE}
-    for in_foreground, want in (
-        (False, detached),
-        (True, detached | {End.SIGNAL: Disposal.RENAME}),
-    ):
-        policy = RetentionPolicy(in_foreground, is_resumed=True)
-        assert policy.disposal(end, was_up=True) is want.get(end, Disposal.KEEP)
+@pytest.mark.parametrize("is_resumed", [True, False])
+def test_only_down_removes_a_cluster_that_was_up(end: End, is_resumed: bool) -> None:
+    assert RetentionPolicy(is_resumed).keeps(end, was_up=True) == (end is not End.DOWN)
 
 
 @pytest.mark.parametrize("end", [end for end in End if end is not End.DOWN])
-@pytest.mark.parametrize("is_resumed", [True, False])
-def test_a_start_that_failed_leaves_what_it_found(end: End, is_resumed: bool) -> None:
-    keeping = RetentionPolicy(in_foreground=True, is_resumed=is_resumed)
-    assert keeping.disposal(end, was_up=False) is (Disposal.KEEP if is_resumed else Disposal.REMOVE)
+def test_of_all_unfinished_starts_only_a_new_cluster_that_failed_is_removed(end: End) -> None:
+    assert RetentionPolicy(is_resumed=True).keeps(end, was_up=False)
+    assert RetentionPolicy().keeps(end, was_up=False) == (end is not End.FAILURE)
+
+
+def test_a_temporary_cluster_stays_only_after_stop_or_a_failure() -> None:
+    policy = RetentionPolicy(is_disposable=True)
+    assert [end for end in End if policy.keeps(end, was_up=True)] == [End.STOP, End.FAILURE]
+    assert not any(policy.keeps(end, was_up=False) for end in End)
 
 
 @pytest.mark.parametrize(
@@ -185,36 +175,14 @@ def test_a_renamed_cluster_overwrites_no_other(stopped: ClusterDirectory, tmp_pa
     (tmp_path / "c-old").mkdir()
     starting = ClusterDirectory("c-old2")
     starting.lock()
-    assert "podwire start --name c-old3 " in release_renamed(stopped)
+    assert move_aside(stopped) == "c-old3"
+    stopped.remove()
     starting.remove()
     assert sorted(os.listdir(tmp_path)) == ["c-old", "c-old3"]
-    assert read_record(tmp_path / "c-old3").loopback_range == preferred_range("c-old3")
+    assert read_record(tmp_path / "c-old3").loopback_range == 99
 
 
-def test_a_cluster_that_cannot_be_renamed_stays(stopped: ClusterDirectory, tmp_path: Path) -> None:
-    for number in ("", *range(2, 1000)):
-        (tmp_path / f"c-old{number}").touch()
-    assert "'podwire start --name c' resumes it" in release_renamed(stopped)
-    assert read_record(stopped.path).loopback_range == 99
-    assert not stopped.is_running()
-
-
-@pytest.mark.parametrize(
-    ("request_", "remark"),
-    [
-        (Request(etcd_endpoints=("http://a:1",)), "Its objects stay in the external etcd"),
-        (Request(listen="a:1", machine="a"), "It needs a:1 to resume"),
-    ],
-)
-def test_a_renamed_cluster_with_parts_elsewhere_keeps_its_range(
-    stopped: ClusterDirectory, tmp_path: Path, request_: Request, remark: str
-) -> None:
-    write_record(stopped.path, Record(request_, 99))
-    assert remark in release_renamed(stopped)
-    assert read_record(tmp_path / "c-old").loopback_range == 99
-
-
-def test_another_cluster_moves_the_stored_one_aside(
+def test_conflicting_options_are_rejected_and_change_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
@@ -225,15 +193,14 @@ def test_another_cluster_moves_the_stored_one_aside(
     write_record(directory.path, Record(Request(), 99))
     assert open_directory(directory, PLAIN, fresh=False)[0] is Start.RESUMED
     assert database.exists()
-    start, said = open_directory(directory, load_spec("nodes: 2"), fresh=False)
-    assert start is Start.ASIDE
-    assert said.startswith("The stored cluster 'c' differs in nodes: the new one starts empty.\n")
-    assert str(tmp_path / "c-old") in said
-    assert not (directory.path / "etcd").exists()
-    assert (tmp_path / "c-old" / "etcd" / "wal").exists()
-    assert directory.exists()
+    with pytest.raises(UsageError, match="'c' differs in nodes, and was not changed") as caught:
+        open_directory(directory, load_spec("nodes: 2"), fresh=False)
+    for remedy in ("'podwire start --name c'", "--fresh", "--name"):
+        assert remedy in str(caught.value)
+    assert database.exists()
+    assert read_record(directory.path) == Record(Request(name="c"), 99)
     directory.remove()
-    assert [entry.name for entry in tmp_path.iterdir()] == ["c-old"]
+    assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize(
@@ -263,15 +230,16 @@ def test_a_pool_that_overlaps_draws_a_warning(
     directory.remove()
 
 
+@pytest.mark.parametrize("folder", ["opt/local-path-provisioner/pvc-1", "srv/host-path"])
 def test_volumes_of_a_cluster_that_cannot_be_continued_need_fresh(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, folder: str
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
     directory = ClusterDirectory("c")
     directory.acquire(PLAIN.components())
-    volume = directory.path / "nodes/node-0/opt/local-path-provisioner/pvc-1"
+    volume = directory.path / "nodes/node-0" / folder
     volume.mkdir(parents=True)
-    with pytest.raises(UsageError, match="persistent volume files"):
+    with pytest.raises(UsageError, match="contains the volumes"):
         open_directory(directory, PLAIN, fresh=False)
     assert volume.exists()
     open_directory(directory, PLAIN, fresh=True)
@@ -295,7 +263,7 @@ def test_keys_are_stored_before_the_machine_can_crash(
 
 def test_the_defaults_that_listen_changes_are_not_listed_as_differences() -> None:
     first = Request()._replace(machine="a", listen="192.0.2.1:6444").spec()
-    assert choose_start(first, Request().spec(), fresh=False) == (Start.ASIDE, ("--listen",))
+    assert choose_start(first, Request().spec(), fresh=False) == (Start.CONFLICT, ("--listen",))
 
 
 @pytest.mark.parametrize(
