@@ -367,7 +367,8 @@ class Storage:
     def _write_frames(self, path: str, payloads: Iterator[bytes]) -> Iterator[None]:
         writer = wal.FrameWriter(0)
         unsynced = 0
-        with open(path, "wb", buffering=0) as file:
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        with open(descriptor, "wb", buffering=0) as file:
             file.write(self._header.emit(wal.SNAPSHOT_MAGIC))
             for payload in payloads:
                 data = writer.frame(payload)

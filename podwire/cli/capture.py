@@ -16,6 +16,7 @@ from podwire.cli.running_cluster import (
 )
 from podwire.cluster.client.status import check_api_server
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.output_file import open_private_file, protect_redirected
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import machines_of
 from podwire.emulator.kube.client.config import KubeConfig
@@ -139,9 +140,10 @@ def _netns(args: argparse.Namespace, pod_ip: str, spaces: list[Namespace]) -> st
 
 def _open(name: str) -> contextlib.AbstractContextManager[BinaryIO]:
     if name == "-":
+        protect_redirected(sys.stdout)
         return contextlib.nullcontext(sys.stdout.buffer)
     try:
-        return open(name, "wb")
+        return open_private_file(name)
     except OSError as error:
         raise UsageError(f"{name}: {error.strerror}") from None
 

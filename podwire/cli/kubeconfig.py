@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from typing import TYPE_CHECKING, Final
 
 import yaml
@@ -10,6 +11,7 @@ import yaml
 from podwire.cli.running_cluster import add_name_option
 from podwire.cluster.client.status import directory_of
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.output_file import protect_redirected
 from podwire.emulator.kube.manifests.writer.documents import write_yaml
 
 if TYPE_CHECKING:
@@ -43,6 +45,7 @@ def run(args: argparse.Namespace) -> int:
         text = path.read_text()
     except FileNotFoundError:
         raise UsageError(f"{path} does not exist yet; has the control plane started?") from None
+    protect_redirected(sys.stdout)
     print(text if args.server is None else _with_server(text, args.server), end="")
     return 0
 

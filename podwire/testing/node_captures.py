@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.output_file import open_private_file
 from podwire.emulator.base.installation import podwire_command
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ async def recorded(cluster: Cluster, folder: str, test: str) -> AsyncGenerator[l
     with contextlib.ExitStack() as stack:
         tasks = []
         for node, path in zip(cluster.nodes, files, strict=True):
-            file, listening = stack.enter_context(path.open("wb")), asyncio.Event()
+            file, listening = stack.enter_context(open_private_file(path)), asyncio.Event()
             tasks.append(asyncio.create_task(write(node, file, listening), name="recording"))
             stack.callback(tasks[-1].cancel)
             await listening.wait()

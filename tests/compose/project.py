@@ -101,6 +101,7 @@ class Project:
             with self.cleaned_up():
                 commands = readme_commands(self.directory).replace("127.0.0.1", self.host)
                 self.transcript = self.run("bash", "-ec", commands, timeout_s=BUILD_TIMEOUT_S).out
+                assert (self.directory / "kubeconfig").stat().st_mode & 0o777 == 0o600
                 (self.directory / "kubeconfig").rename(self.env["KUBECONFIG"])
                 yield self
         finally:

@@ -142,6 +142,7 @@ def test_the_printed_commands_work_in_another_terminal(project: Project) -> None
     assert dashboard(project).token in output
     assert "pod/web\n" in output
     assert "2 tests collected" in output
+    assert (project.directory / "kubeconfig").stat().st_mode & 0o777 == 0o600
 
 
 def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) -> None:
@@ -159,11 +160,12 @@ def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) ->
 
 
 def test_the_container_of_a_node_acts_as_the_node(project: Project) -> None:
-    routes, capture, _shell, elsewhere = guide_commands("Run commands on a node")
+    routes, private_file, capture, _shell, elsewhere = guide_commands("Run commands on a node")
     assert " dev eth0 " in project.run(*routes).out
     assert project.run(*elsewhere).out == project.compose("exec", "kube-1", "ip", "route").out
     ping = "docker compose exec -d kube-1 ping -c 20 -i 0.5 kube-0"
-    project.run("sh", "-ec", f"{ping}; {' '.join(capture)}")
+    project.run("sh", "-ec", f"{ping}; {' '.join(private_file)}; {' '.join(capture)}")
+    assert (project.directory / "kube-0.pcap").stat().st_mode & 0o777 == 0o600
     assert (project.directory / "kube-0.pcap").read_bytes().startswith(bytes.fromhex("d4c3b2a1"))
     greeting = project.compose("exec", "kube-0", "bash", "-ic", "true").err
     assert "podwire shell kube-0\n" in greeting

@@ -1,6 +1,7 @@
 """Writes files that the user named, such as a kubeconfig, a report or a snapshot.
 
 ``replace_file`` is for Podwire's private files: it would turn a link or a device into a new file.
+Files with credentials, Secrets or packets are private: they get mode 0600, also if they exist.
 """
 
 from __future__ import annotations
@@ -9,11 +10,12 @@ import contextlib
 import errno
 import os
 import stat
-from typing import TYPE_CHECKING, Final
+from typing import IO, TYPE_CHECKING, Any, BinaryIO, Final
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+_PRIVATE: Final = 0o600
 _MAX_LINKS: Final = 40  # Linux's limit for one path
 # The file is writable but cannot be replaced by an equal one: it is a mount point, its directory
 # is read-only, or its owner or attributes cannot be copied.
@@ -22,16 +24,54 @@ _NOT_REPLACEABLE: Final = frozenset(
 )
 
 
-def write_output_file(path: Path | str, data: bytes, *, mode: int = 0o666) -> None:
+def write_output_file(path: Path | str, data: bytes, *, private: bool = False) -> None:
     """Make ``data`` the content of ``path``; on OSError an existing file keeps its old content.
 
     Writes through symbolic links, and to devices, pipes and ``/dev/stdout``. An existing file keeps
-    its mode, owner, attributes and hard links. A new file gets ``mode`` less the umask.
+    its owner, attributes and hard links, and its mode unless it is ``private``.
     """
     try:
-        _write(os.fspath(path), data, mode)
+        _write(os.fspath(path), data, private)
     except OSError as error:
         raise OSError(error.errno, error.strerror, os.fspath(path)) from None
+
+
+def open_private_file(path: Path | str) -> BinaryIO:
+    """Open a private file to stream new content into it; raises OSError and keeps the old then."""
+
+    def opener(name: str, flags: int) -> int:
+        descriptor = os.open(name, flags & ~os.O_TRUNC, _PRIVATE)
+        try:
+            if _make_private(descriptor):
+                os.ftruncate(descriptor, 0)
+        except OSError as error:
+            os.close(descriptor)
+            raise OSError(error.errno, error.strerror, os.fspath(path)) from None
+        return descriptor
+
+    return open(path, "wb", opener=opener)
+
+
+def protect_redirected(stream: IO[Any]) -> None:
+    """Make the file private to which a stream such as standard output is redirected, if any.
+
+    The file of another user, who has opened it for this process, keeps its mode.
+    """
+    with contextlib.suppress(OSError):
+        _make_private(stream.fileno())
+
+
+def _make_private(descriptor: int) -> bool:
+    """Take all permissions from other users; False for a device or a pipe, which is left alone."""
+    mode = os.fstat(descriptor).st_mode
+    if stat.S_ISREG(mode) and mode & (stat.S_IRWXG | stat.S_IRWXO):
+        try:
+            os.fchmod(descriptor, _PRIVATE)
+        except PermissionError:
+            raise PermissionError(
+                errno.EPERM, "cannot set mode 0600 to keep other users out; choose another file"
+            ) from None
+    return stat.S_ISREG(mode)
 
 
 def names_descriptor(path: Path | str) -> bool:
@@ -39,9 +79,12 @@ def names_descriptor(path: Path | str) -> bool:
     return _descriptor_named_by(os.fspath(path)) is not None
 
 
-def _write(path: str, data: bytes, mode: int) -> None:
+def _write(path: str, data: bytes, private: bool) -> None:
     inherited = _descriptor_named_by(path)
     if inherited is not None:
+        if private:
+            with contextlib.suppress(PermissionError):  # see protect_redirected
+                _make_private(inherited)
         _write_all(inherited, data)  # at its offset, so that `>> log` appends
         return
     try:
@@ -49,16 +92,18 @@ def _write(path: str, data: bytes, mode: int) -> None:
     except FileNotFoundError:
         if not os.path.basename(path):
             raise
-        _replace(os.path.realpath(path), data, mode, like=None)
+        _replace(os.path.realpath(path), data, _PRIVATE if private else 0o666, like=None)
         return
     try:
+        if private:
+            _make_private(descriptor)
         found = os.fstat(descriptor)
         if not stat.S_ISREG(found.st_mode):
             _write_all(descriptor, data)
             return
         if found.st_nlink == 1:
             try:
-                _replace(os.path.realpath(path), data, 0o600, like=descriptor)
+                _replace(os.path.realpath(path), data, _PRIVATE, like=descriptor)
             except OSError as error:
                 if error.errno not in _NOT_REPLACEABLE:
                     raise

@@ -30,6 +30,7 @@ from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.state.home import cluster_directory
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.output_file import protect_redirected
 from podwire.emulator.base.go.durations import parse_duration_s
 
 if TYPE_CHECKING:
@@ -299,9 +300,9 @@ def _get_nodes(args: argparse.Namespace) -> int:
 
 
 def _get_kubeconfig(args: argparse.Namespace) -> int:
-    print(
-        kubeconfig.text(args.name, _directory(args) / "kubeconfig", internal=args.internal), end=""
-    )
+    text = kubeconfig.text(args.name, _directory(args) / "kubeconfig", internal=args.internal)
+    protect_redirected(sys.stdout)
+    print(text, end="")
     return 0
 
 

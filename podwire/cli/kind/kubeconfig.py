@@ -74,7 +74,7 @@ def add(path: Path, name: str, source: Path, *, internal: bool = False) -> str:
             document[key] = replaced if entry in replaced else [*entries, entry]
         document["current-context"] = context
 
-    _change(path, change)
+    _change(path, change, private=True)
     return context
 
 
@@ -97,7 +97,8 @@ def remove(files: Iterable[Path], name: str) -> list[Path]:
     for path, document in documents.items():
         if found[path][0] or (deselect and document.get("current-context") == context):
             try:
-                _change(path, functools.partial(_remove, context=context, deselect=deselect))
+                change = functools.partial(_remove, context=context, deselect=deselect)
+                _change(path, change, private=False)
             except PodwireError as error:
                 errors.append(str(error))
     if errors:
@@ -190,12 +191,12 @@ def _read(path: Path) -> Document:
     )
 
 
-def _change(path: Path, change: Callable[[Document], None]) -> None:
+def _change(path: Path, change: Callable[[Document], None], *, private: bool) -> None:
     try:
         with _locked(path):
             document = _read(path)
             change(document)
-            write_output_file(path, write_yaml(document).encode(), mode=0o600)
+            write_output_file(path, write_yaml(document).encode(), private=private)
     except OSError as error:
         raise PodwireError(f"cannot update {path}: {error.strerror or error}") from None
 

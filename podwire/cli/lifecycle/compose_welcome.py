@@ -154,12 +154,14 @@ class Welcome:
         """Print lines that can be pasted, so they are neither wrapped nor aligned."""
         compose, podwire = self._compose, f"{self._compose} exec ui podwire"
         kubeconfig = f"podwire kubeconfig --raw --server {shlex.quote(self._server)} > kubeconfig"
+        # The container cannot set the mode of a file on the host.
+        private_file = "install -m 600 /dev/null kubeconfig"
         nodes = {node["name"] for node in self._nodes} | _running_components()
         added = len(nodes - {"controlplane", *FIXED_NODES})
         sections = {
             "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:": [
                 f"{podwire} ui",
-                f"{compose} exec -T controlplane {kubeconfig}",
+                f"{private_file} && {compose} exec -T controlplane {kubeconfig}",
                 f"{compose} run --rm tests",
             ],
             "Open a node's shell, for ip route, tcpdump or iptables:": [

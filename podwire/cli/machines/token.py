@@ -12,6 +12,7 @@ from podwire.cluster.state.contents import PKI
 from podwire.cluster.state.home import cluster_directory
 from podwire.cluster.state.stored import read_record
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.output_file import protect_redirected
 
 if TYPE_CHECKING:
     import argparse
@@ -43,6 +44,7 @@ def run(args: argparse.Namespace) -> int:
             f"only the first machine has the token; run this command on {record.request.first}"
         )
     try:
+        protect_redirected(sys.stdout)
         print(new_token(directory / PKI) if args.new else read_token(directory / PKI))
     except BrokenPipeError:
         raise

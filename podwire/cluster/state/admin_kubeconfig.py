@@ -29,7 +29,7 @@ def update_kubeconfig(path: Path, text: bytes, previous: bytes) -> None:
     if found and found not in (previous, text):
         text = _merged(path, found, text, previous)
     if found != text:
-        write_output_file(path, text, mode=0o600)
+        write_output_file(path, text, private=True)
 
 
 def _merged(path: Path, found: bytes, text: bytes, previous: bytes) -> bytes:

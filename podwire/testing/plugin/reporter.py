@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire import features
+from podwire.emulator.base.files.output_file import write_output_file
 from podwire.testing import report
 from podwire.testing.node_captures import recorded
 
@@ -69,7 +70,7 @@ class Reporter:
         make_folder = getattr(cache, "mkdir", None) or cache.makedir  # pytest 6
         try:
             path = Path(make_folder("podwire-messages"), name)
-            path.write_text(f"{text}\n", encoding="utf-8")
+            write_output_file(path, f"{text}\n".encode(), private=True)
         except OSError:  # a read-only checkout
             return ""
         if worker := getattr(config, "workerinput", {}).get("workerid"):

@@ -32,6 +32,7 @@ pytestmark = pytest.mark.e2e
 COMPOSE: Final = "docker compose"
 FIRST_COMMANDS: Final = [
     "docker compose -p shop exec ui podwire ui",
+    "install -m 600 /dev/null kubeconfig && "
     "docker compose -p shop exec -T controlplane podwire kubeconfig --raw "
     "--server https://127.0.0.1:6443 > kubeconfig",
     "docker compose -p shop run --rm tests",

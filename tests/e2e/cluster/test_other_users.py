@@ -132,6 +132,26 @@ def test_cluster_files_are_readable_only_by_their_owner(shared: Podwire) -> None
     assert [path for path in as_nobody(readable) if path.startswith(ours)] == []
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "kubeconfig --raw >",
+        "capture node-0 eth0 -c 1 -w",
+        "capture node-0 eth0 -c 1 -w - >",
+    ],
+)
+def test_written_credentials_and_packets_are_private(
+    shared: Podwire, tmp_path: Path, command: str
+) -> None:
+    (file := tmp_path / "output").touch()
+    file.chmod(0o644)
+    ping = "podwire exec node-1 -- ping -i 0.2 node-0 >/dev/null & trap 'kill $!' EXIT"
+    script = f'export PODWIRE_CLUSTER="$1"; {ping}; podwire {command} "$2"'
+    shared.run(["sh", "-ec", script, "sh", shared.name, str(file)])
+    assert file.stat().st_size > 0
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
 def test_other_users_reach_neither_etcd_nor_services(shared: Podwire) -> None:
     status = shared.status()
     etcd = (f"{block_of(status)}0.51", 2379)

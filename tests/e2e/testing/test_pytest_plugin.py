@@ -137,6 +137,7 @@ def test_a_failed_tests_report_shows_its_cluster(tmp_path: Path) -> None:
     assert "podwire: recent events" in out
     (file,) = (tmp_path / "packets").iterdir()
     assert file.name == "test_failing.py-test_fails-node-0.pcapng"
+    assert file.stat().st_mode & 0o777 == 0o600
     blocks = pcapng.parse_blocks(file.read_bytes())
     assert any(block.type == pcapng.ENHANCED_PACKET for block in blocks)
     found = re.search(r"podwire down --name (test-\w+)", out)
@@ -200,5 +201,6 @@ def test_reports_cover_fixtures_and_only_their_own_test(tmp_path: Path) -> None:
         "test_teardown",
         "test_virtual",
     ]
+    assert {each.stat().st_mode & 0o777 for each in files} == {0o600}
     blocks = pcapng.parse_blocks(files[-1].read_bytes())
     assert any(block.type == pcapng.ENHANCED_PACKET for block in blocks)

@@ -162,7 +162,7 @@ def test_a_link_stays_a_link(config: Path, is_dangling: bool) -> None:
     assert entries(real) == [*others, "kind-a"]
     run("delete", "cluster", "--name", "a")
     assert (config.is_symlink(), entries(real)) == (True, others)
-    assert stat.S_IMODE(real.stat().st_mode) == (0o600 if is_dangling else 0o640)
+    assert stat.S_IMODE(real.stat().st_mode) == 0o600
 
 
 def test_a_pipe_is_written_and_not_read(config: Path) -> None:

@@ -9,9 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.base.files.output_file import (
+    open_private_file,
+    protect_redirected,
+    write_output_file,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
 
@@ -26,13 +31,71 @@ def test_a_symbolic_link_is_written_through(tmp_path: Path, exists: bool) -> Non
     assert sorted(os.listdir(tmp_path)) == ["link", "real"]
 
 
-def test_the_mode_applies_only_to_a_new_file(tmp_path: Path) -> None:
+def test_an_ordinary_file_keeps_its_mode(tmp_path: Path) -> None:
     path = tmp_path / "file"
-    write_output_file(path, b"old", mode=0o600)
-    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    path.touch()
     path.chmod(0o640)
-    write_output_file(path, b"new", mode=0o600)
+    write_output_file(path, b"new")
     assert stat.S_IMODE(path.stat().st_mode) == 0o640
+
+
+def write_whole(path: Path) -> None:
+    write_output_file(path, b"new", private=True)
+
+
+def write_stream(path: Path) -> None:
+    with open_private_file(path) as file:
+        file.write(b"new")
+
+
+def write_redirected(path: Path) -> None:
+    with path.open("wb") as file:
+        protect_redirected(file)
+        file.write(b"new")
+
+
+def write_descriptor(path: Path) -> None:
+    with path.open("wb") as file:
+        write_output_file(f"/dev/fd/{file.fileno()}", b"new", private=True)
+
+
+@pytest.mark.parametrize("write", [write_whole, write_stream, write_redirected, write_descriptor])
+@pytest.mark.parametrize("before", ["nothing", "file", "hard link", "symbolic link"])
+def test_a_private_file_gets_mode_0600(
+    tmp_path: Path, write: Callable[[Path], None], before: str
+) -> None:
+    path, old = tmp_path / "file", tmp_path / "old"
+    old.write_bytes(b"longer old content")
+    old.chmod(0o666)
+    create = {"file": os.rename, "hard link": os.link, "symbolic link": os.symlink}
+    if before in create:
+        create[before](old, path)
+    write(path)
+    assert (stat.S_IMODE(path.stat().st_mode), path.read_bytes()) == (0o600, b"new")
+
+
+@pytest.mark.parametrize("write", [write_whole, write_stream, write_redirected, write_descriptor])
+def test_a_pipe_keeps_its_mode(tmp_path: Path, write: Callable[[Path], None]) -> None:
+    os.mkfifo(path := tmp_path / "pipe")
+    path.chmod(0o666)
+    with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        write(path)
+        assert (stat.S_IMODE(path.stat().st_mode), reader.read()) == (0o666, b"new")
+
+
+@pytest.mark.parametrize("write", [write_whole, write_stream])
+def test_a_file_that_cannot_become_private_is_not_written(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, write: Callable[[Path], None]
+) -> None:
+    def not_the_owner(descriptor: int, mode: int) -> None:
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    (path := tmp_path / "file").write_bytes(b"old")
+    path.chmod(0o666)
+    monkeypatch.setattr(os, "fchmod", not_the_owner)
+    with pytest.raises(PermissionError, match="cannot set mode 0600") as raised:
+        write(path)
+    assert (raised.value.filename, path.read_bytes()) == (str(path), b"old")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
