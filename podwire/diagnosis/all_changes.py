@@ -9,6 +9,7 @@ from podwire.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.cluster.client.topology import with_all_faults
 from podwire.diagnosis.core.journal import change_list
 from podwire.diagnosis.core.journal.change_list import ChangeList, ClockReading
+from podwire.diagnosis.core.model.evidence import Evidence, Object
 from podwire.diagnosis.gather import (
     MAX_CALLS,
     TIMEOUT_PER_MACHINE_S,
@@ -18,9 +19,18 @@ from podwire.diagnosis.gather import (
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.changes.reading import NO_JOURNAL, read_journal
+from podwire.emulator.kube.client.resource import (
+    DAEMONSETS,
+    DEPLOYMENTS,
+    PERSISTENTVOLUMECLAIMS,
+    PODS,
+    STATEFULSETS,
+)
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.host.control.node_changes import NodeChange
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
@@ -36,6 +46,15 @@ async def all_changes(api: RestClient, status: ClusterStatus, transport: Connect
     return reader.merged()
 
 
+async def _claims_and_owners(api: RestClient) -> dict[str, Sequence[Object]]:
+    """Return the objects that show whether an undo would delete a claim, by kind."""
+    claims = (await api.list(PERSISTENTVOLUMECLAIMS)).items
+    objects: dict[str, Sequence[Object]] = {PERSISTENTVOLUMECLAIMS.kind: claims}
+    for resource in (PODS, STATEFULSETS, DEPLOYMENTS, DAEMONSETS) if claims else ():
+        objects[resource.kind] = (await api.list(resource)).items
+    return objects
+
+
 class _Reader:
     """Collects the journals, with the clock of each."""
 
@@ -47,6 +66,7 @@ class _Reader:
         self._time = asyncio.get_running_loop().time
 
         self._journal = NO_JOURNAL
+        self._objects: dict[str, Sequence[Object]] = {}
         self._api_clock: ClockReading | None = None
         self._machines: dict[str, tuple[ClockReading, list[NodeChange]]] = {}
         self._missing: dict[str, str] = {}
@@ -58,14 +78,17 @@ class _Reader:
         sent_at = self._time()
         try:
             async with asyncio.timeout(self._timeout_s):
-                self._journal = journal = await read_journal(api)
+                journal = await read_journal(api)
+                clock = ClockReading(journal.now, sent_at, self._time())
+                self._objects = await _claims_and_owners(api)
         except (PodwireError, OSError) as error:
             self._missing[_OBJECTS] = self._reason(error)
             return
+        self._journal = journal
         if journal.problem:
             self._missing[_OBJECTS] = journal.problem
         else:
-            self._api_clock = ClockReading(journal.now, sent_at, self._time())
+            self._api_clock = clock
 
     async def read_machine(self, machine: ComponentStatus) -> None:
         name = machine["name"]
@@ -93,7 +116,12 @@ class _Reader:
         status, machines = self._status, sorted(self._machines.items())
         clocks = (self._api_clock, *(clock for _, (clock, _) in machines))
         reference = next(filter(None, clocks), ClockReading(0.0, 0.0, 0.0))
-        entries = list(change_list.of_objects(self._journal.changes, self._journal.objects))
+        evidence = Evidence(
+            objects=self._objects,
+            object_changes=self._journal.changes,
+            changed_objects=self._journal.objects,
+        )
+        entries = list(change_list.of_objects(evidence))
         for name, (clock, changes) in machines:
             offset_s = change_list.clock_offset(clock, reference)
             entries += change_list.of_machines(name, changes, offset_s)

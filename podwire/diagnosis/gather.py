@@ -76,6 +76,7 @@ RESOURCES: Final = (
     resource.STATEFULSETS,
     resource.CRONJOBS,
     resource.SERVICEACCOUNTS,
+    resource.PERSISTENTVOLUMECLAIMS,
     resource.INGRESSES,
     resource.INGRESSCLASSES,
     resource.NETWORKPOLICIES,

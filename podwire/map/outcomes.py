@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core import causes
+from podwire.diagnosis.core.diffs.data_loss import without_data_loss
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.diagnosis.core.model.finding import FindingKind, removal_of, removing
 from podwire.diagnosis.core.routing.relevance import is_harmless_difference
@@ -59,6 +60,8 @@ class WatchedOutcomes:
         if explanation and removal_of(explanation.root):
             root = with_full_remedy(self.with_tried_remedy(explanation.root), evidence)
             explanation = explanation._replace(root=root)
+        elif explanation:
+            explanation = explanation._replace(root=without_data_loss(explanation.root, evidence))
         return pointing_to_cause(finding, explanation, evidence)
 
     def offer(self, evidence: Evidence, status: ClusterStatus) -> None:

@@ -7,6 +7,7 @@ import pytest
 from podwire.cli.changes import earliest_time
 from podwire.diagnosis.core.journal import change_list
 from podwire.diagnosis.core.journal.change_list import ChangeList, ClockReading, Name
+from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.node_changes import NodeChange
 from podwire.emulator.kube.changes.records import ObjectChange
@@ -91,7 +92,7 @@ def test_a_helm_revision_has_one_line_but_programs_get_each_write(kind: str) -> 
         for n in (1, 2)
     )
     recorded = journal((None, first), (first, first), (None, second), (first, first))
-    entries = change_list.of_objects(recorded["object_changes"], recorded["changed_objects"])
+    entries = change_list.of_objects(Evidence(**recorded))
     listed = ChangeList(list(entries), now=0.0)
     lines = listed.select(view="text")
     assert [(each.summary, each.is_in_effect, each.undo) for each in lines] == [

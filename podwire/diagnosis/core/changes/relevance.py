@@ -36,7 +36,16 @@ _POLICY_GROUP: Final = "policy.networking.k8s.io"
 _SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system")
 # A path cannot work without the objects of these kinds, so that their creation explains nothing.
 _PREREQUISITES: Final = frozenset(
-    (*WITH_PODS, "Service", "Namespace", "ConfigMap", "Secret", "ServiceAccount", "ReferenceGrant")
+    (
+        *WITH_PODS,
+        "Service",
+        "Namespace",
+        "ConfigMap",
+        "Secret",
+        "ServiceAccount",
+        "ReferenceGrant",
+        "PersistentVolumeClaim",
+    )
 )
 # The same applies to these, unless they take the requests of others.
 _ENTRANCES: Final = ("Ingress", "GatewayClass", "Gateway", "HTTPRoute")

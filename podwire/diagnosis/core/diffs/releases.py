@@ -13,6 +13,7 @@ from podwire.diagnosis.core.diffs.command_lines import pipelines_of, split_remed
 from podwire.diagnosis.core.diffs.writes import targets_of
 from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.services.pods import TRANSIENT
+from podwire.diagnosis.core.views.claim_owners import CLAIM, claims_by_owner
 from podwire.diagnosis.core.views.helm import Release, release_of, revision_in
 from podwire.diagnosis.core.views.pod_sources import workload_of
 from podwire.emulator.kube.counterfactuals import named
@@ -61,10 +62,17 @@ def _advice(objects: list[tuple[str, Object]], evidence: Evidence) -> str:
         release = release_of(obj)
         if release and release not in sentences:
             advice = f"{named(kind, obj)} belongs to the {release}, so correct its values"
-            if release not in evidence.derived(_never_upgraded):
+            if release not in evidence.derived(_never_upgraded) | evidence.derived(_with_data):
                 advice += f", or run '{release.rollback}' if the last upgrade is at fault"
             sentences[release] = f"{advice}."
     return " ".join(sentences.values())
+
+
+def _with_data(evidence: Evidence) -> set[Release]:
+    """Return the releases whose rollback could delete a claim or a namespace that it has added."""
+    owners = (evidence.get(*owner) for owner in evidence.derived(claims_by_owner))
+    objects = (*evidence.all(CLAIM), *evidence.all("Namespace"), *filter(None, owners))
+    return {*filter(None, map(release_of, objects))}
 
 
 def _never_upgraded(evidence: Evidence) -> set[Release]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.diagnosis.core.diffs.kubectl_calls import Call, parse_call, printed_objects
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.patch import jsonpatches, mergepatch, strategic
 from podwire.emulator.kube.changes.records import settings_of
 from podwire.emulator.kube.counterfactuals import named
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.diffs.command_lines import Pipeline
     from podwire.diagnosis.core.model.evidence import Evidence, Object
 
-_OPTIONS_WITH_VALUE: Final = ("-n", "--namespace", "-p", "--patch", "--type", "-o", "-f", "--name")
 _EDITING_VERBS: Final = ("patch", "delete", "label", "annotate", "scale", "edit", "set", "rollout")
 _MAPS_OF_METADATA: Final = ("labels", "annotations")
 _APPS: Final = ("Deployment", "DaemonSet", "StatefulSet", "ReplicaSet")
@@ -37,18 +36,6 @@ class Write(NamedTuple):
         return named(self.kind, self.after or self.before or {})
 
 
-class _Call(NamedTuple):
-    """The arguments of kubectl or calicoctl; ``operands`` has "kind/name" as two words."""
-
-    verb: str
-    operands: list[str]
-    options: dict[str, str]
-
-    @property
-    def namespace(self) -> str:
-        return self.options.get("-n") or self.options.get("--namespace", "")
-
-
 def writes_of(pipelines: Sequence[Pipeline], evidence: Evidence) -> list[Write]:
     """Return one write for each known object that the commands patch, create or delete."""
     writes: dict[str, Write] = {}
@@ -65,7 +52,7 @@ def writes_of(pipelines: Sequence[Pipeline], evidence: Evidence) -> list[Write]:
 
 def is_empty_patch(pipeline: Pipeline, evidence: Evidence) -> bool:
     """Return whether a pipeline patches a known object, and certainly leaves it as it is."""
-    call = _parse(pipeline[0])
+    call = parse_call(pipeline[0])
     if call is None or call.verb != "patch" or len(call.operands) != 2:
         return False
     found = _lookup(call.operands[0], call.operands[1], call.namespace, evidence)
@@ -108,7 +95,7 @@ def targets_of(pipelines: Sequence[Pipeline], evidence: Evidence) -> list[tuple[
 
 def _target(words: Sequence[str], evidence: Evidence) -> Write | None:
     """Return the unchanged object that a command edits or deletes."""
-    call = _parse(words)
+    call = parse_call(words)
     if call is None or call.verb not in _EDITING_VERBS:
         return None
     if call.verb == "rollout" and call.operands[:1] not in (["undo"], ["resume"]):
@@ -122,12 +109,7 @@ def manifests_of(pipeline: Pipeline) -> list[Object]:
     words = list(chain.from_iterable(pipeline))
     if "-f -" not in " ".join(words) or "patch" in words:
         return []
-    objects: list[Object] = []
-    for word in (word for word in words if word.startswith("{")):
-        with contextlib.suppress(ValueError):
-            manifest = json.loads(word)
-            objects += manifest.get("items") or [manifest]
-    return [obj for obj in objects if "kind" in obj and dig(obj, "metadata", "name")]
+    return printed_objects(words)
 
 
 def _created(pipeline: Pipeline, evidence: Evidence) -> Write | None:
@@ -141,7 +123,7 @@ def _created(pipeline: Pipeline, evidence: Evidence) -> Write | None:
 
 def _edited(words: Sequence[str], evidence: Evidence, earlier: dict[str, Write]) -> Write | None:
     """Return the write of a ``patch`` or ``delete``, which follows the ``earlier`` writes."""
-    call = _parse(words)
+    call = parse_call(words)
     if call is None or call.verb not in ("patch", "delete") or len(call.operands) != 2:
         return None
     found = _target(words, evidence)
@@ -153,31 +135,11 @@ def _edited(words: Sequence[str], evidence: Evidence, earlier: dict[str, Write])
     return found._replace(after=_patched(found.kind, current, *_patch_of(words, call)))
 
 
-def _patch_of(words: Sequence[str], call: _Call) -> tuple[Any, str]:
+def _patch_of(words: Sequence[str], call: Call) -> tuple[Any, str]:
     """Return the patch of a command, and its type."""
-    patch = json.loads(call.options.get("-p") or call.options.get("--patch", ""))
+    patch = json.loads(call.patch)
     default_type = "merge" if "calicoctl" in words[:2] else "strategic"
     return patch, call.options.get("--type", default_type)
-
-
-def _parse(words: Sequence[str]) -> _Call | None:
-    """Return the arguments of a command if it runs kubectl or calicoctl."""
-    if words[:2] == ["podwire", "calicoctl"]:
-        words = words[1:]
-    if not words or words[0] not in ("kubectl", "calicoctl"):
-        return None
-    operands: list[str] = []
-    options = {}
-    remaining = iter(words[1:])
-    for word in remaining:
-        if word in _OPTIONS_WITH_VALUE:
-            options[word] = next(remaining, "")
-        elif word.startswith("-"):
-            name, _, value = word.partition("=")
-            options[name] = value
-        else:
-            operands += word.split("/", 1)
-    return _Call(operands[0], operands[1:], options) if operands else None
 
 
 def _find(resource: str, name: str, namespace: str, evidence: Evidence) -> Write | None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 from podwire.diagnosis.core.journal.change_texts import (
     of_fault,
     of_machine,
-    of_object_among,
+    of_object,
     of_revision,
 )
 from podwire.diagnosis.core.views.helm import Revision, revision_in
@@ -22,9 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.diagnosis.core.model.change import Change
-    from podwire.diagnosis.core.model.evidence import Object
+    from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_changes import NodeChange
-    from podwire.emulator.kube.changes.records import ObjectChange, ObjectKey
     from podwire.emulator.net.topology import ActiveFault
 
 # Clocks that differ by less, plus the time of the requests that read them, count as one.
@@ -116,16 +115,14 @@ def clock_offset(reading: ClockReading, reference: ClockReading) -> float:
     return offset if abs(offset) > longest_request_s + CLOCK_TOLERANCE_S else 0.0
 
 
-def of_objects(
-    changes: Iterable[ObjectChange], current: Mapping[ObjectKey, Object]
-) -> Iterator[Listed]:
+def of_objects(evidence: Evidence) -> Iterator[Listed]:
     """Yield the entries of the journal of objects, and one for each Helm revision."""
-    stored = set(map(revision_in, current.values()))
-    for change in changes:
+    stored = set(map(revision_in, evidence.changed_objects.values()))
+    for change in evidence.object_changes:
         key = key_of(object_of(change))
         name = Name(key.kind, key.namespace, key.name)
         revision = revision_in(object_of(change))
-        yield Listed(of_object_among(change, current), (name,), "json" if revision else None)
+        yield Listed(of_object(change, evidence), (name,), "json" if revision else None)
         if revision and change["before"] is None:
             release, number = revision
             is_latest = revision in stored and Revision(release, number + 1) not in stored

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.diagnosis.core.diffs.data_loss import describe_losses, losses_of
 from podwire.diagnosis.core.journal.machine_changes import undo_line
 from podwire.diagnosis.core.journal.undoing import application, command_line
 from podwire.diagnosis.core.model.change import Change
@@ -14,12 +15,10 @@ from podwire.emulator.kube.counterfactuals import named
 from podwire.emulator.net.faults import Incident, LinkFault
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.diagnosis.core.views.helm import Revision
     from podwire.emulator.host.control.node_changes import KernelEffect, NodeChange
-    from podwire.emulator.kube.changes.records import ObjectChange, ObjectKey
+    from podwire.emulator.kube.changes.records import ObjectChange
     from podwire.emulator.net.faults import Fault
 
 # Of one change; a further line counts the rest.
@@ -30,23 +29,22 @@ MAX_COMMAND_CHARACTERS: Final = 200
 
 def of_object(change: ObjectChange, evidence: Evidence) -> Change:
     """Return the entry of a change to an object; its summary is a clause that names the object."""
-    return of_object_among(change, evidence.changed_objects)
-
-
-def of_object_among(change: ObjectChange, objects: Mapping[ObjectKey, Object]) -> Change:
-    """Return the entry of a change, given today's version of the changed objects."""
     key, parts = key_of(object_of(change)), differences_of(change)
-    current = objects.get(key)
+    current = evidence.changed_objects.get(key)
     undo = whole_undo(change, current)
     commands = [*map(application, change.get("needs", ())), command_line(undo)] if undo else []
+    undo_text, details = " && ".join(commands), _bounded([part.text for part in parts])
+    if losses := losses_of(undo_text, evidence):
+        undo_text = ""
+        details += (f"there is no undo, because it would delete {describe_losses(losses)}",)
     return Change(
         change["time"],
         "object",
         named(key.kind, object_of(change)),
         described(change, parts),
-        details=_bounded([part.text for part in parts]),
+        details=details,
         actor=change["actor"],
-        undo=" && ".join(commands),
+        undo=undo_text,
         is_in_effect=undo is not None or _remains_without_undo(change, current),
     )
 

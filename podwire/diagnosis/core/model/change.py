@@ -17,7 +17,8 @@ class Change:
     a kernel.
 
     ``undo`` is a command line that takes the change back and keeps all later ones.  It is "" if
-    nothing is left of the change (``is_in_effect``), or if the journal does not have the old value.
+    nothing is left of the change (``is_in_effect``), if the journal does not have the old value, or
+    if it would delete a claim, a volume or a namespace.
     In a finding or a trace, ``age_s`` is the number of seconds since the change.
     """
 

@@ -57,7 +57,7 @@ def test_the_text_aligns_the_targets_and_does_not_repeat_them() -> None:
 
 def test_the_list_is_filtered_by_time_and_by_name() -> None:
     evidence = edited(cluster_with(), WEB, workload(), RENUMBERED)
-    entries = ChangeList([*of_objects(evidence.object_changes, evidence.changed_objects)], 0)
+    entries = ChangeList([*of_objects(evidence)], 0)
     creation, other, edit = entries.select()
     assert entries.select(since=other.time) == [other, edit]
     assert entries.select(Name("Service", "", "web")) == [creation, edit]
