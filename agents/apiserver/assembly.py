@@ -15,6 +15,10 @@ from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
 from podwire.agents.apiserver.handlers.discovery import Discovery
 from podwire.agents.apiserver.handlers.rest import Rest
 from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
+from podwire.agents.apiserver.rbac.core.defaults import account_objects
+from podwire.agents.apiserver.rbac.denials import Denials
+from podwire.agents.apiserver.rbac.gate import Gate
 from podwire.agents.apiserver.registry import bootstrap
 from podwire.agents.apiserver.registry.conversion import Converter
 from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks, DefinitionHooks
@@ -49,11 +53,9 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.authentication.authenticator import SignedTokens
     from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
     from podwire.agents.apiserver.handlers.journal_objects import CachedObjects
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -129,18 +131,11 @@ class Assembly:
         """Set up authentication, authorization and admission, and return the request handler."""
         config, env, registry, nodes = self._config, self._env, self.registry, self._nodes
         tokens = ServiceAccountTokens(_signing_key(config), nodes.peek, env.clock.time, env.rng)
-        gate: Gate | None = None
-        accounts: SignedTokens = tokens
-        if config.rbac:
-            from podwire.agents.apiserver.rbac import gate as rbac
-            from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
-
-            gate, accounts = rbac.Gate(self.cache), ComponentTokens(config.component_key, tokens)
-        authorize = self._authorize = None if gate is None else gate.may
+        gate = self.gate = Gate(self.cache, Denials(env.log, env.clock.time))
         self.objects.admission = AdmissionControl(
-            self.cache, registry, self._calls, env.rng, env.log, self.workers, authorize
+            self.cache, registry, self._calls, env.rng, env.log, self.workers, gate.may
         )
-        authenticator = Authenticator(config.tokens, accounts)
+        authenticator = Authenticator(config.tokens, ComponentTokens(config.component_key, tokens))
         review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
         registry.add(TOKEN_REVIEW._replace(strategy=review))
         return ApiServer(
@@ -155,8 +150,8 @@ class Assembly:
             version_info(config.behavior.build),
             env.rng,
             env.log,
+            gate,
             has_old_proxy=config.behavior.has_proxy_prefix,
-            gate=gate,
             topology_events=config.topology_events,
             map_frames=config.map_frames,
             serve_journal=self._serve_journal,
@@ -168,7 +163,7 @@ class Assembly:
         from podwire.agents.apiserver.handlers.journal_objects import CachedObjects
 
         roots = self._config.storage_roots
-        return CachedObjects(self.objects, self.registry, roots, self._authorize)
+        return CachedObjects(self.objects, self.registry, roots, self.gate.may)
 
     async def _serve_journal(self, request: Request, user: UserInfo) -> web.Response:
         from podwire.agents.apiserver.handlers.journal import serve_journal
@@ -237,13 +232,8 @@ def _kinds(config: ApiServerConfig, addresses: ServiceAddresses) -> tuple[Resour
 def _supplied(config: ApiServerConfig) -> SuppliedObjects:
     # The definitions of another package's network need not state their kind.
     kind = {"kind": CUSTOM_RESOURCE_DEFINITION.kind}
-    manifests = [*({**each, **kind} for each in config.definitions), *config.supplied]
-    if config.rbac:
-        from podwire.agents.apiserver.rbac.core.defaults import cluster_role_bindings, cluster_roles
-
-        roles = (*cluster_roles(config.accounts), *cluster_role_bindings(config.accounts))
-        manifests += (each for each in roles if name_of(each) in config.accounts)
-    return SuppliedObjects(manifests)
+    definitions = ({**each, **kind} for each in config.definitions)
+    return SuppliedObjects([*definitions, *config.supplied, *account_objects(config.accounts)])
 
 
 def _trust(config: ApiServerConfig) -> Object | None:

@@ -157,8 +157,7 @@ class ApiServerConfig:
 
     ``advertise_ip`` and ``advertise_port`` are that family's address behind the ``kubernetes``
     Service.  ``tokens`` maps bearer tokens to users; a client certificate's CN is the user and its
-    O the groups.  Every authenticated user may do everything, or with ``rbac`` what roles and
-    bindings allow him.  ``definitions`` are CustomResourceDefinitions that exist from the start.
+    O the groups.  ``definitions`` are CustomResourceDefinitions that exist from the start.
     For API groups whose objects belong to another program, ``storage_roots`` has their place in
     etcd and ``admissions`` their validation, both by group.  ``kinds`` are modules with kinds
     in addition to the built-in ones (emulator/kube/apimachinery/kinds/table.py).
@@ -197,7 +196,9 @@ class ApiServerConfig:
     always_serves_metrics: bool = True
     # Large objects are handled in threads; virtual time has none.
     has_threads: bool = True
-    rbac: bool = False
+    # False: a binding lets every authenticated user do everything.  None: the user has not set it,
+    # which differs from True only for a cluster that was stored without RBAC.
+    rbac: bool | None = None
     # Service accounts of kube-system for programs that come with the cluster, and the rules of the
     # ClusterRole that each has.
     accounts: Mapping[str, tuple[Mapping[str, Any], ...]] = field(default_factory=dict)

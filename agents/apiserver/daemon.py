@@ -11,6 +11,7 @@ from aiohttp import web
 
 from podwire.agents.apiserver.assembly import Assembly
 from podwire.agents.apiserver.protocol.dates import dated
+from podwire.agents.apiserver.rbac.bootstrap import create_defaults
 from podwire.agents.apiserver.registry import bootstrap
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
@@ -104,13 +105,10 @@ async def serve_at(
     async with asyncio.TaskGroup() as group:
         follower = group.create_task(parts.cache.run(), name="apiserver.cache")
         await parts.cache.loaded.wait()
+        await create_defaults(parts.objects, config, env.log)
         repair = functools.partial(parts.repair, parts.first_objects())
         await repair()
         await parts.aggregation.register()
-        if config.rbac:
-            from podwire.agents.apiserver.rbac.bootstrap import create_defaults
-
-            await create_defaults(parts.objects, config.accounts)
         server = ProxyServer(
             dated(parts.handler.handle_http, env.clock.time),
             access_log=None,

@@ -7,7 +7,7 @@ import functools
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from podwire.agents.apiserver.authentication.authenticator import ANONYMOUS, user_object
+from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import HUB_PATH, MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.handlers import health, subresources
 from podwire.agents.apiserver.handlers.batches import serve_batch
@@ -19,6 +19,7 @@ from podwire.agents.apiserver.protocol.call import Call
 from podwire.agents.apiserver.protocol.disconnects import end_disconnected
 from podwire.agents.apiserver.protocol.negotiate import accepted, add_warning, indent, respond
 from podwire.agents.apiserver.protocol.request import Request
+from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.base.stalls import Measured, StepClock
@@ -36,6 +37,7 @@ from podwire.emulator.kube.apimachinery.status import (
 )
 from podwire.emulator.kube.changes.protocol import JOURNAL_PATH, RUNS_PATH, groups_of_runs
 from podwire.emulator.kube.client.batches import BATCH_PATH
+from podwire.emulator.kube.client.denials import DENIALS_PATH
 from podwire.emulator.kube.client.heartbeats import PROTOCOL as HEARTBEATS
 
 if TYPE_CHECKING:
@@ -60,10 +62,6 @@ if TYPE_CHECKING:
 
 # A request that blocks the event loop for longer is logged.
 MAX_STALL_S: Final = 0.25
-# What system:public-info-viewer may read.
-_PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
-# For ``kubectl auth can-i --as``, whose "yes" would otherwise seem to confirm a binding.
-_WITHOUT_RBAC: Final = "this cluster runs without RBAC, so every user may do everything"
 _GET_ANYTHING: Final = {"verb": "get", "group": "*", "resource": "*"}
 _STREAMS: Final = ("log", "exec", "attach", "portforward")
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
@@ -89,14 +87,13 @@ class ApiServer:
         version: Object,
         rng: random.Random,
         log: logging.Logger,
+        gate: Gate,
         *,
         has_old_proxy: bool = False,
-        gate: Gate | None = None,
         topology_events: TopologyEvents | None = None,
         map_frames: MapFrames | None = None,
         serve_journal: Callable[[Request, UserInfo], Awaitable[web.Response]] | None = None,
     ) -> None:
-        """Without a ``gate``, every authenticated user may do everything."""
         self._rest = rest
         self._has_old_proxy = has_old_proxy
         self._gate = gate
@@ -118,12 +115,7 @@ class ApiServer:
         self._steps = StepClock()
         self._counts = RequestCounts()
         self.heartbeats = Heartbeats(
-            rest.objects,
-            authenticator.user,
-            self.handle,
-            self.authorize,
-            counts=self._counts,
-            has_rbac=gate is not None,
+            rest.objects, authenticator.user, self.handle, gate.admit, counts=self._counts
         )
         self._hubs: Hubs | None = None
 
@@ -135,18 +127,12 @@ class ApiServer:
 
     async def authorize(self, request: Request) -> UserInfo:
         """Return the user as whom a request acts; raises StatusError 401 or 403."""
-        user = self._authenticator.user(request)
-        if self._gate is not None:
-            return await self._gate.admit(request, user)
-        if user is ANONYMOUS:
-            _require_public(request)
-        return _impersonated(request, user)
+        return await self._gate.admit(request, self._authenticator.user(request))
 
     async def _serve_hub(self, request: Request, user: UserInfo) -> NoReturn:
         from podwire.agents.apiserver.handlers.hubs import Hubs
-        from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 
-        if self._gate is not None and MASTERS not in user.groups:
+        if MASTERS not in user.groups:
             raise StatusError(403, "Forbidden", f"{HUB_PATH} is only for the group {MASTERS}")
         if self._hubs is None:
             self._hubs = Hubs(self, self._rest.objects.cache, self._registry, self._log)
@@ -164,15 +150,9 @@ class ApiServer:
         try:
             check_url_size(request.target)
             user = user or self._authenticator.user(request)
-            if user is ANONYMOUS and self._gate is None:
-                _require_public(request)
             if request.path == BATCH_PATH:
                 return await serve_batch(request, functools.partial(self.handle, user=user))
-            sender = user
-            if self._gate is not None:
-                user = await self._gate.admit(request, user)
-            else:
-                user = _impersonated(request, user)
+            sender, user = user, await self._gate.admit(request, user)
             if "Impersonate-User" in request.headers:  # the write is still the run's
                 user = replace(user, groups=(*user.groups, *groups_of_runs(sender.groups)))
             if request.headers.get("Upgrade") == HEARTBEATS:
@@ -275,10 +255,13 @@ class ApiServer:
                 from podwire.agents.apiserver.dashboard import live_map
 
                 self._only_get(request)
-                reads_all = self._gate is None or self._gate.may(user, _GET_ANYTHING)[0]
+                reads_all = self._gate.may(user, _GET_ANYTHING)[0]
                 return await live_map.serve(request, self._map_frames, reads_all=reads_all)
             case _ if request.path == JOURNAL_PATH and self._serve_journal is not None:
                 return await self._serve_journal(request, user)
+            case _ if request.path == DENIALS_PATH:
+                self._only_get(request)
+                return respond(self._gate.denials.document())
             case _ if request.path == RUNS_PATH:
                 from podwire.agents.apiserver.handlers.runs import serve_runs
 
@@ -328,17 +311,13 @@ class ApiServer:
         resource = self._registry.get(group, version, plural)
         if bool(namespace) and not resource.namespaced:
             raise no_such_path()
-        if self._gate is not None:
-            resource = self._gate.resource(resource, user)
+        resource = self._gate.resource(resource, user)
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, namespace, name, subresource)
         serving = self._counts.measure(labels_of(call), self._call(call, rest[3:]))
         if resource.deprecation and request.wants_warnings:
             return await self._with_warning(serving, resource.deprecation)
-        is_review = self._gate is None and group == "authorization.k8s.io"
-        if is_review and "Impersonate-User" in request.headers:
-            return await self._with_warning(serving, _WITHOUT_RBAC)
         return await serving
 
     async def _with_warning(
@@ -467,24 +446,6 @@ class ApiServer:
             case "finalize":
                 return await subresources.finalize(self._rest, call)
         return await self._object(call)
-
-
-def _impersonated(request: Request, user: UserInfo) -> UserInfo:
-    """Return the user as whom a request acts without RBAC, where any user may impersonate."""
-    if "Impersonate-User" not in request.headers or user is ANONYMOUS:
-        return user
-    from podwire.agents.apiserver.rbac.core.impersonation import impersonation
-
-    wanted = impersonation(request.headers.items())
-    return user if wanted is None else wanted.user
-
-
-def _require_public(request: Request) -> None:
-    """Raise StatusError 403 unless anonymous users may read the path."""
-    if request.path not in _PUBLIC_PATHS:
-        from podwire.agents.apiserver.rbac.core.attributes import attributes_of, forbidden_error
-
-        raise forbidden_error(ANONYMOUS, attributes_of(request.method, request.path, request.query))
 
 
 def _recording_user(

@@ -100,8 +100,6 @@ class KubeletConfig:
     listeners_of: Callable[[NetNs], list[Listener]] = lambda ns: []
     # Awaited when a pod has a new sandbox, before its containers start.
     before_containers: Callable[[], Awaitable[None]] | None = None
-    # The API server authorizes pods' requests by their service accounts.
-    has_rbac: bool = False
     # Who registers the Node if the kubelet may not: the real API server's NodeRestriction rejects
     # labels such as node-role.kubernetes.io/worker from a kubelet, so kubeadm sets them.
     registrar: KubeConfig | None = None

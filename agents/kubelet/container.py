@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.commands.table import Commands
     from podwire.emulator.userland.shell.files import MemoryFiles
-    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
     from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import Image
 
@@ -146,7 +145,6 @@ class Container:
     tools: Tools
     # In the node's table of processes.
     pid: int = 0
-    watches: ClusterWatches | None = None
     run_speaker: Program | None = None
     message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
     # Only in the node's network namespace; see ``KubeletConfig``.
@@ -386,7 +384,6 @@ class Container:
             rng=self.role.rng,
             run=self.execute,
             cwd=self._directory,
-            watches=self.watches,
             run_speaker=self.run_speaker,
             name_servers=self.sandbox.name_servers,
         )

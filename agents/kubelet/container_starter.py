@@ -99,7 +99,6 @@ class ContainerStarter:
             role=node.role,
             tools=node.config.tools,
             message_parsers=node.config.message_parsers,
-            watches=node.watches,
             run_speaker=node.config.run_speaker if self.pod.host_network else None,
             node_shell=node.config.node_shell if self.pod.host_network else None,
             warn=lambda text: self._event("Warning", NOT_EMULATED, text, spec),

@@ -45,7 +45,6 @@ from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.kube.client.shared_parts import SharedParts
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.processes import Processes
-from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -111,9 +110,6 @@ class Kubelet:
         self._recorder = EventRecorder(
             client, role.clock, "kubelet", host=config.node_name, log=role.log
         )
-        self._watches = ClusterWatches(
-            client, role.log, {SERVICES: self._services}, needs_account=config.has_rbac
-        )
         self._runtime = NodeRuntime(
             config=config,
             role=role,
@@ -128,7 +124,6 @@ class Kubelet:
             pods=self._pods,
             services=self._services,
             processes=processes or Processes(),
-            watches=self._watches,
             on_sandbox=self._sandbox_changed,
             containers=containers or Containers(),
         )
@@ -199,7 +194,6 @@ class Kubelet:
                 group.create_task(self.server.run(), name="kubelet.server")
                 group.create_task(self._recorder.run(), name="kubelet.events")
                 group.create_task(self._services.run(), name="kubelet.services")
-                group.create_task(self._watches.run(), name="kubelet.watches")
                 # After a crash pods do not wait until this node is registered again.
                 group.create_task(self._pods.run(), name="kubelet.pods")
                 group.create_task(self._dispatch(group), name="kubelet.dispatch")

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
     from podwire.emulator.userland.workloads.image import PulledImage
     from podwire.emulator.userland.workloads.registry import ImageRegistry
 
@@ -47,7 +46,6 @@ class NodeRuntime:
     pods: Informer
     services: Informer
     processes: Processes = field(default_factory=Processes)
-    watches: ClusterWatches | None = None
     first_statuses: FirstStatuses = field(default_factory=FirstStatuses)
     containers: Containers = field(default_factory=Containers)
     # Called when a pod has got its sandbox, and when that is gone.

@@ -78,7 +78,6 @@ def kubelet_config(
         on_host_ports=on_host_ports,
         on_pods_changed=faults.pods_changed,
         before_containers=faults.until_announced,
-        has_rbac=config.has_rbac,
         registrar=config.others.get("kubeadm") if config.kubeconfig.is_upstream else None,
         image_store=config.image_store,
         host_namespaces=host_namespaces,

@@ -145,7 +145,7 @@ class NodeConfig:
     host_paths: tuple[str, ...] = ()
     # It joins when cluster DNS is on other nodes.
     joins_last: bool = False
-    # With RBAC: the access of programs that are other users than the kubelet, by their names.
+    # The access of programs that are other users than the kubelet, by their names.
     others: Mapping[str, KubeConfig] = field(default_factory=dict)
     # The kubeconfig of the cluster's user, which the machine's own is made from.
     admin_kubeconfig: Path | None = None
@@ -250,11 +250,6 @@ class NodeConfig:
         if self.cluster_range:
             return host.startswith(self.cluster_range)
         return self.is_node(host)
-
-    @property
-    def has_rbac(self) -> bool:
-        """Whether RBAC authorizes requests."""
-        return bool(self.others)
 
     def kubeconfig_of(self, program: str) -> KubeConfig:
         """The access to the API server of ``kube-proxy``, ``kubeadm`` or the pod ``network``."""

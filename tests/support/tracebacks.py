@@ -1,8 +1,9 @@
-"""A pytest plugin that fails a test during which a component logs a traceback.
+"""A pytest plugin that fails a test during which a component logs a traceback or gets a 403.
 
 Components append their tracebacks to the file of ``base/traceback_log.py``, whether they run in
 virtual time or in any process that inherits the environment.  A test that provokes one declares it
-with ``@pytest.mark.expected_traceback(PATTERN)``.
+with ``@pytest.mark.expected_traceback(PATTERN)``.  Requests that a component's roles do not allow
+are in the same file, and their marker is ``expected_denial(PATTERN)``.
 """
 
 from __future__ import annotations
@@ -20,12 +21,13 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.traceback_log import VARIABLE, TracebackLog
+from podwire.emulator.base.traceback_log import DENIAL, VARIABLE, TracebackLog
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
 MARKER: Final = "expected_traceback"
+DENIAL_MARKER: Final = "expected_denial"
 # Further tracebacks usually have the same cause.
 MAX_SHOWN: Final = 3
 # A bug of CPython: asyncio's streams log the ordinary cancellation of a connection's handler.
@@ -36,6 +38,9 @@ _TEST_MODULE: Final = re.compile(r"(^|\.)(tests|examples|test_\w+)(\.|$)")
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", f"{MARKER}(pattern): components may log tracebacks that match this expression"
+    )
+    config.addinivalue_line(
+        "markers", f"{DENIAL_MARKER}(pattern): components may get 403s that match this expression"
     )
     config.pluginmanager.register(_FailTracebacks())
 
@@ -66,14 +71,16 @@ class _FailTracebacks:
             entry
             for entry in self._take()
             if _CANCELLED_HANDLER not in entry
-            and not any(re.search(mark.args[0], entry) for mark in item.iter_markers(MARKER))
+            and not any(re.search(x.args[0], entry) for x in item.iter_markers(_marker_of(entry)))
         ]
         text = "\n\n".join(unexpected[:MAX_SHOWN])
         if unexpected and report.passed:
             report.outcome = "failed"
+            marker = _marker_of(unexpected[0])
+            what = "logged a traceback" if marker == MARKER else "lacks a permission"
             report.longrepr = (
-                f"A component logged a traceback:\n\n{text}\n\n"
-                f"If the test provokes it, add @pytest.mark.{MARKER}(PATTERN)."
+                f"A component {what}:\n\n{text}\n\n"
+                f"If the test provokes it, add @pytest.mark.{marker}(PATTERN)."
             )
         elif unexpected:
             report.sections.append(("Tracebacks of components", text))
@@ -85,6 +92,10 @@ class _FailTracebacks:
             return []
         taken = self._file.replace(self._file.with_suffix(".taken"))
         return [*dict.fromkeys(taken.read_text().split("\0")[:-1])]
+
+
+def _marker_of(entry: str) -> str:
+    return DENIAL_MARKER if entry.startswith(DENIAL) else MARKER
 
 
 def _is_from_component(record: logging.LogRecord) -> bool:

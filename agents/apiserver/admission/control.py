@@ -68,9 +68,8 @@ class AdmissionControl:
         rng: random.Random,
         log: logging.Logger,
         workers: WorkerPool,
-        authorize: Authorize | None = None,
+        authorize: Authorize,
     ) -> None:
-        """Without ``authorize`` every user may do everything."""
         self._cache = cache
         self._registry = registry
         self._caller = caller
@@ -306,8 +305,6 @@ class AdmissionControl:
         )
 
         def decide(query: Attributes, verb: str) -> Decision:
-            if self._authorize is None:
-                return Decision(True)
             user = request.request_info.user
             if query.user:
                 user = type(user)(query.user, _account_groups(query.user))

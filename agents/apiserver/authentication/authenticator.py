@@ -71,7 +71,7 @@ class Authenticator:
         account = None if self._accounts is None else self._accounts.user(token)
         if account is None:
             return None
-        return replace(account, groups=(*account.groups, _AUTHENTICATED))
+        return UserInfo(account.name, (*account.groups, _AUTHENTICATED), account.uid, account.extra)
 
     def review(self, obj: Object, _: User) -> Object:
         """The status of a TokenReview: whose token it has."""

@@ -11,7 +11,6 @@ import base64
 import functools
 import hashlib
 import hmac
-import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import UserInfo
@@ -20,7 +19,7 @@ from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.podspec.volumes import validate_token_lifetime
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
-from podwire.emulator.kube.apimachinery.objects import dig, dump_json
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json, parse_json
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
@@ -40,6 +39,8 @@ DEFAULT_SECONDS: Final = 3600
 # (WarnOnlyBoundTokenExpirationPeriod, ExpirationExtensionSeconds).
 KUBELET_SECONDS: Final = 3607
 EXTENDED_SECONDS: Final = 365 * 24 * 3600
+# Tokens whose signature is not verified again, which would cost more than most requests.
+MAX_REMEMBERED: Final = 4096
 _METHOD: Final = "ES256"
 # Of each of a signature's two.
 _NUMBER_BYTES: Final = 32
@@ -63,6 +64,8 @@ class ServiceAccountTokens:
         """``key_pem`` is a P-256 key, or any secret without TLS; UsageError at its first use."""
         self._key_pem = key_pem
         self._peek, self._now, self._rng = peek, now, rng
+        # The SHA-256 digests of the latest tokens that it has signed or verified.
+        self._genuine: dict[bytes, None] = {}
 
     @functools.cached_property
     def _keys(self) -> _Keys:
@@ -112,7 +115,14 @@ class ServiceAccountTokens:
             "nbf": now,
             "sub": f"system:serviceaccount:{namespace}:{meta['name']}",
         }
-        return {"token": self._sign(claims), "expirationTimestamp": rfc3339(now + seconds)}
+        token = self._sign(claims)
+        self._remember(hashlib.sha256(token.encode()).digest())
+        return {"token": token, "expirationTimestamp": rfc3339(now + seconds)}
+
+    def _remember(self, digest: bytes) -> None:
+        if len(self._genuine) >= MAX_REMEMBERED:
+            del self._genuine[next(iter(self._genuine))]
+        self._genuine[digest] = None
 
     def _bound(self, namespace: str, reference: Object | None) -> Object:
         if not reference:
@@ -177,10 +187,16 @@ class ServiceAccountTokens:
 
     def _claims(self, token: bytes) -> Any:
         """The claims of a token that carries our signature, else None."""
+        digest, payload = hashlib.sha256(token).digest(), _payload_of(token)
+        if digest not in self._genuine:
+            if not self._verify(token):
+                return None
+            self._remember(digest)
+        return parse_json(base64.urlsafe_b64decode(payload + b"=="))
+
+    def _verify(self, token: bytes) -> bool:
         if not HAS_TLS:
-            payload = token.partition(b".")[2].partition(b".")[0]
-            is_ours = hmac.compare_digest(token, self._with_hmac(payload))
-            return json.loads(base64.urlsafe_b64decode(payload + b"==")) if is_ours else None
+            return hmac.compare_digest(token, self._with_hmac(_payload_of(token)))
         from jwt import PyJWS, PyJWTError
 
         from podwire.emulator.base.jwt_keys import bound_key
@@ -188,9 +204,14 @@ class ServiceAccountTokens:
         jws = PyJWS()
         key = bound_key(jws, self._keys.public, _METHOD)
         try:
-            return json.loads(jws.decode(token, key, [_METHOD]))
+            jws.decode(token, key, [_METHOD])
         except PyJWTError:
-            return None
+            return False
+        return True
+
+
+def _payload_of(token: bytes) -> bytes:
+    return token.partition(b".")[2].partition(b".")[0]
 
 
 def _encoded(data: bytes) -> bytes:

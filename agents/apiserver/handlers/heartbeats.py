@@ -1,8 +1,8 @@
 """Serves the connections on which kubelets renew their Leases (``kube/client/heartbeats.py``).
 
 Each line is a PATCH of the Lease by the connection's user.  A patch that changes only the time is
-stored directly if neither RBAC, admission nor field management applies.  The renewals that a hub
-sends for its machine are authorized one by one, and stored in one transaction.
+stored directly if it is authorized, and neither admission nor field management applies.  The
+renewals that a hub sends for its machine are authorized one by one, and stored in one transaction.
 """
 
 from __future__ import annotations
@@ -69,15 +69,14 @@ class Heartbeats:
         objects: Objects,
         user_of: Callable[[Request], UserInfo],
         handle: Handle,
-        authorize: Callable[[Request], Awaitable[UserInfo]],
+        authorize: Callable[[Request, UserInfo], Awaitable[UserInfo]],
         *,
-        has_rbac: bool,
         counts: RequestCounts,
     ) -> None:
-        """``handle`` serves a regular request, which is always needed with RBAC."""
+        """``handle`` serves a regular request."""
         self._objects, self._user_of, self._handle = objects, user_of, handle
         self._authorize = authorize
-        self._has_rbac, self._counts = has_rbac, counts
+        self._counts = counts
         self._connections: set[asyncio.StreamWriter] = set()
 
     def close(self) -> None:
@@ -90,12 +89,16 @@ class Heartbeats:
         name = request.path.removeprefix(LEASES_OF_NODES)
         if request.method != "GET" or not name or "/" in name:
             raise bad_request(f"heartbeats require a GET request to {LEASES_OF_NODES}NODE")
+        headers = CIMultiDict(request.headers)
+        del headers["Upgrade"]
+        headers["Content-Type"] = MERGE_PATCH
+        empty = Request.in_memory("PATCH", request.target.partition("?")[0], None, b"", headers)
         async with taken_over(request.connection, UPGRADED) as (reader, writer):
             self._connections.add(writer)
             # The kubelet then falls back to a regular PATCH, which reports the error.
             with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError, StatusError):
                 try:
-                    while await self._renew(request, name, await _line(reader)):
+                    while await self._renew(request, empty, name, await _line(reader)):
                         if writer.is_closing():  # the server has stopped meanwhile
                             break
                         writer.write(DONE)
@@ -130,7 +133,7 @@ class Heartbeats:
             await self._objects.cache.fresh()
             for place, (name, _, patch) in enumerate(renewals):
                 with contextlib.suppress(StatusError, fast_json.JSONDecodeError):
-                    await self._authorize(requests[place])
+                    await self._authorize(requests[place], self._user_of(requests[place]))
                     if (change := self._change(name, fast_json.loads(patch))) is not None:
                         direct.setdefault(name, (place, *change))
             changes = [(new, old) for _, new, old in direct.values()]
@@ -145,19 +148,17 @@ class Heartbeats:
         }
         return [place in stored for place in range(len(requests))]
 
-    async def _renew(self, request: Request, name: str, patch: bytes) -> bool:
-        user = self._user_of(request)  # the token may have expired
-        if not self._has_rbac:
-            clock = asyncio.get_running_loop().time
-            began_at = clock()
-            with contextlib.suppress(fast_json.JSONDecodeError):
-                if await self._store_directly(name, fast_json.loads(patch)):
-                    self._counts.add(_RENEWAL, 200, clock() - began_at)
-                    return True
-        headers = CIMultiDict(request.headers)
-        del headers["Upgrade"]
-        headers["Content-Type"] = MERGE_PATCH
-        usual = Request.in_memory("PATCH", request.target.partition("?")[0], None, patch, headers)
+    async def _renew(self, upgrade: Request, empty: Request, name: str, patch: bytes) -> bool:
+        """Apply one line; ``empty`` is the connection's PATCH without a body."""
+        user = self._user_of(upgrade)  # the token may have expired
+        clock = asyncio.get_running_loop().time
+        began_at = clock()
+        await self._authorize(empty, user)
+        with contextlib.suppress(fast_json.JSONDecodeError):
+            if await self._store_directly(name, fast_json.loads(patch)):
+                self._counts.add(_RENEWAL, 200, clock() - began_at)
+                return True
+        usual = Request.in_memory("PATCH", empty.target, None, patch, empty.headers)
         return (await self._handle(usual, user)).status == 200
 
     async def _store_directly(self, name: str, patch: Any) -> bool:

@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 
 class CachedObjects:
-    """``CurrentObjects``; without ``authorize``, every user may read everything."""
+    """``CurrentObjects`` of the watch cache."""
 
     def __init__(
         self,
         lister: Lister,
         registry: Registry,
         roots: Mapping[str, StorageRoot],
-        authorize: Authorize | None,
+        authorize: Authorize,
     ) -> None:
         self._lister = lister
         self._registry = registry
@@ -38,8 +38,6 @@ class CachedObjects:
 
     async def readable(self, user: UserInfo, addresses: Collection[Address]) -> set[Address]:
         """See ``CurrentObjects``."""
-        if self._authorize is None:
-            return set(addresses)
         readable = set()
         for address in addresses:
             is_allowed, _ = self._authorize(user, attributes_of(address))

@@ -6,10 +6,18 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
-from podwire.agents.apiserver.rbac.core import reviews
+from podwire.agents.apiserver.rbac.core import permissive, reviews
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
-from podwire.agents.apiserver.rbac.core.defaults import MASTERS
+from podwire.agents.apiserver.rbac.core.defaults import (
+    AUTHENTICATED,
+    MASTERS,
+    UNAUTHENTICATED,
+    default_objects,
+)
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
+from podwire.agents.apiserver.rbac.core.nodes import (
+    GROUP as NODES,
+)
 from podwire.agents.apiserver.rbac.core.nodes import (
     NodePods,
     decide_for_node,
@@ -28,6 +36,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.protocol.request import Request
+    from podwire.agents.apiserver.rbac.denials import Denials
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister, ResourceType, Strategy
@@ -36,8 +45,9 @@ if TYPE_CHECKING:
 class Gate:
     """Knows the cluster's roles and bindings."""
 
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: Cache, denials: Denials) -> None:
         self._cache = cache
+        self.denials = denials
         self._policy = policy = Policy()
         self._pods = NodePods()
         follow(cache, "clusterroles", policy.put_role, policy.drop_role)
@@ -46,30 +56,44 @@ class Gate:
         follow(cache, "rolebindings", policy.put_binding, policy.drop_binding)
         follow(cache, "pods", self._pods.put, self._pods.drop)
 
+    def trust_front_end(self) -> None:
+        """Allow everything, in a server that gets only the requests that another has authorized."""
+        self._policy.put_role(next(x for x in default_objects() if name_of(x) == "cluster-admin"))
+        self._policy.put_binding(permissive.binding(AUTHENTICATED, UNAUTHENTICATED))
+
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
+        impersonates = "impersonate-" in "".join(request.headers).lower()
+        if MASTERS in user.groups and not impersonates:
+            return user
         attributes = attributes_of(request.method, request.path, request.query)
         is_topology = request.path in (TOPOLOGY_PATH, MAP_PATH)
         if is_topology:
             attributes = Attributes("watch", "", "nodes")
-        wanted = impersonation(request.headers.items())
-        if attributes.resource and (MASTERS not in user.groups or wanted is not None):
+        wanted = impersonation(request.headers.items()) if impersonates else None
+        if attributes.resource:
             # What was granted before this request counts for it.
             await self._cache.fresh()
         if wanted is not None:
             for need in wanted.needs:
                 self._require(user, need)
             user = wanted.user
-        self._require(user, attributes)
+        self._require(user, attributes, is_impersonated=wanted is not None)
         if is_topology:  # its faults name pods of all namespaces
             self._require(user, Attributes("watch", "", "pods"))
         if (node := node_of(user)) and (why := foreign(node, attributes, self._pods)):
             raise forbidden(attributes.resource, attributes.group, attributes.name, why)
         return user
 
-    def _require(self, user: UserInfo, attributes: Attributes) -> None:
+    def _require(
+        self, user: UserInfo, attributes: Attributes, *, is_impersonated: bool = False
+    ) -> None:
+        if NODES not in user.groups and self._policy.allows(user, attributes):
+            return
         decision = self.decide(user, attributes)
         if not decision.allowed:
+            if not is_impersonated:
+                self.denials.add(user, attributes, decision.reason)
             raise forbidden_error(user, attributes, decision.reason)
 
     def decide(self, user: UserInfo, attributes: Attributes) -> Decision:

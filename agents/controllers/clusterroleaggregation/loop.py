@@ -20,13 +20,17 @@ class ClusterRoleAggregationLoop:
     def __init__(self, context: ControllerContext) -> None:
         self._context = context
         self._roles = context.informer(CLUSTERROLES)
+        self._aggregated: dict[str, None] = {}
         self._queue = context.queue(self._reconcile)
         self._roles.add_handler(self._changed)
 
     def _changed(self, event: str, old: Object | None, new: Object | None) -> None:
-        for role in self._roles.lister.list():
-            if role.get("aggregationRule"):
-                self._queue.add(name_of(role))
+        if old is not None:
+            self._aggregated.pop(name_of(old), None)
+        if new is not None and new.get("aggregationRule"):
+            self._aggregated[name_of(new)] = None
+        for name in self._aggregated:
+            self._queue.add(name)
 
     async def _reconcile(self, name: str) -> float | None:
         role = self._roles.lister.get("", name)

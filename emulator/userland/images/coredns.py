@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.go.flags import flag_value
+from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NAMESPACES, PODS, SERVICES
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
@@ -20,11 +21,10 @@ from podwire.emulator.userland.dns.core.metrics import metrics_text
 from podwire.emulator.userland.dns.core.plugins.loop import HINFO
 from podwire.emulator.userland.dns.core.server import Environment, build_server
 from podwire.emulator.userland.dns.listener import DnsListener
-from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, plain_error
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image, version_of
-from podwire.emulator.userland.workloads.in_cluster import in_cluster_client
+from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.client.informer import Handler, Informer
+    from podwire.emulator.kube.client.informer import Handler
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.userland.dns.core.corefile import ServerBlock
     from podwire.emulator.userland.dns.core.server import DnsServer
@@ -45,6 +45,7 @@ LATEST: Final = "1.11.3"
 # How long it waits for the API server to accept a connection, and before it tries again.
 REACH_TIMEOUT_S: Final = 5.0
 REACH_AGAIN_S: Final = 0.2
+_METADATA: Final = ("name", "namespace", "uid", "resourceVersion", "labels")
 DEFAULT_COREFILE: Final = ".:53 {\n    whoami\n    log\n}\n"
 
 
@@ -55,13 +56,13 @@ class CoreDns:
         self._ctx = ctx
         self._version = version
         self._names = ClusterNames()
-        self._followed: dict[Resource, tuple[Informer, Handler]] = {}
+        self._followed: dict[Resource, Informer] = {}
         self._wanted: dict[Resource, Changed] = {}
         self._can_reach = asyncio.Event()
         self._digest = ""
         self._file = flag_value(ctx.argv, "conf", "Corefile")
         self._tasks: list[asyncio.Task[None]] = []
-        self._watches = ctx.watches
+        self._wants_more = asyncio.Event()
         self._lameduck_s = 0.0
         self._endpoints: dict[tuple[str, int], str] = {}
         self._loaded: list[ServerBlock] = []
@@ -70,7 +71,7 @@ class CoreDns:
     def _synced(self) -> bool:
         if self._wanted and not self._can_reach.is_set():
             return False
-        return all(informer.synced.is_set() for informer, _ in self._followed.values())
+        return all(informer.synced.is_set() for informer in self._followed.values())
 
     def _read(self, path: str) -> str:
         return self._ctx.files.read(path).decode("utf-8", "replace")
@@ -143,15 +144,11 @@ class CoreDns:
             return await self._run(server)
         finally:
             self._serving = None
-            for resource, (_, handler) in self._followed.items():
-                assert self._watches is not None
-                self._watches.leave(resource, handler)
 
     async def _run(self, server: DnsServer) -> int:
         async with asyncio.TaskGroup() as group:
             self._watch(server)
-            if self._watches is not None:
-                self._start(group, self._reach(self._watches))
+            self._start(group, self._follow())
             await self._wait_for_cluster(server.startup_s)
             listener = DnsListener(server, self._ctx.network, self._ctx.clock, self._ctx.print)
             self._endpoints, self._lameduck_s = server.endpoints, server.lameduck_s
@@ -177,19 +174,34 @@ class CoreDns:
             }
         if server.uses_pods:
             self._wanted[PODS] = self._names.pod_changed
-        if self._can_reach.is_set():
-            self._follow()
+        if self._wanted:
+            self._wants_more.set()
 
-    def _follow(self) -> None:
-        assert self._watches is not None
-        for resource, changed in self._wanted.items():
-            if resource not in self._followed:
-                handler = _handler(changed)
-                informer = self._watches.follow(resource, handler)
-                self._followed[resource] = informer, handler
+    async def _follow(self) -> None:
+        """Follow the wanted resources as the pod's service account, until cancelled."""
+        await self._wants_more.wait()
+        try:
+            client = in_cluster_client(self._ctx, "coredns")
+        except NotInClusterError as error:
+            self._ctx.print(f"[ERROR] plugin/kubernetes: {error}")
+            return
+        await self._reach()
+        log = logging.Logger("coredns")
+        log.addHandler(PrintedLog(self._ctx.print))
+        async with client, asyncio.TaskGroup() as group:
+            while True:
+                self._wants_more.clear()
+                for resource, changed in self._wanted.items():
+                    if resource not in self._followed:
+                        informer = Informer(client, resource, log=log, transform=_essential)
+                        informer.add_handler(_handler(changed))
+                        self._followed[resource] = informer
+                        group.create_task(informer.run(), name=f"coredns.{resource.plural}")
+                self._can_reach.set()
+                await self._wants_more.wait()
 
-    async def _reach(self, watches: ClusterWatches) -> None:
-        """Connect to the API server over the pod's own network: without one, nothing is known."""
+    async def _reach(self) -> None:
+        """Wait for the pod's network to reach the API server, without the informers' backoff."""
         env = self._ctx.env
         host, port = (env.get(f"KUBERNETES_SERVICE_{each}", "") for each in ("HOST", "PORT"))
         while True:
@@ -199,21 +211,6 @@ class CoreDns:
                     writer.close()
                     break
             await asyncio.sleep(REACH_AGAIN_S)
-        if watches.needs_account and self._wanted:
-            await self._use_service_account()
-            return
-        self._follow()
-        self._can_reach.set()
-
-    async def _use_service_account(self) -> None:
-        """Follow the cluster with the rights of the pod's service account, until cancelled."""
-        log = logging.Logger("coredns")
-        log.addHandler(PrintedLog(self._ctx.print))
-        async with in_cluster_client(self._ctx, "coredns") as client:
-            self._watches = ClusterWatches(client, log, {})
-            self._follow()
-            self._can_reach.set()
-            await self._watches.run()
 
     async def _wait_for_cluster(self, timeout_s: float) -> None:
         if not self._wanted:
@@ -221,7 +218,7 @@ class CoreDns:
         try:
             async with asyncio.timeout(timeout_s):
                 await self._can_reach.wait()
-                for informer, _ in self._followed.values():
+                for informer in [*self._followed.values()]:
                     await informer.synced.wait()
         except TimeoutError:
             self._ctx.print(
@@ -350,6 +347,15 @@ def _discard(line: str) -> None:
 def _digest_of(blocks: list[ServerBlock]) -> str:
     """Hash the parsed configuration, so that imported files count too."""
     return hashlib.sha512(repr(blocks).encode()).hexdigest()
+
+
+def _essential(obj: Object) -> Object:
+    """Return an object without what names and addresses do not need."""
+    meta = obj["metadata"]
+    small: Object = {"metadata": {key: meta[key] for key in _METADATA if key in meta}}
+    if "podIP" in (obj.get("status") or {}):
+        return small | {"status": {"podIP": obj["status"]["podIP"]}}
+    return small | {key: obj[key] for key in ("spec", "endpoints", "ports") if key in obj}
 
 
 def _handler(changed: Changed) -> Handler:

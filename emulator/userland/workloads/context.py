@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.dns.core.versions import Replica
     from podwire.emulator.userland.program_io import ByteSink, Files
-    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
     Program = Callable[["ContainerContext"], Awaitable[int]]
 
@@ -46,10 +45,9 @@ class ContainerContext:
     """A container, as its program sees it.
 
     ``argv`` is the command line of the image or pod; ``addresses`` are the pod's, loopback first;
-    ``cwd`` is the directory in which the program starts; ``watches`` is for the cluster's own
-    programs, which share their API watches.  A name server puts itself in ``name_servers``, the
-    pod's list, through which diagnosis reviews it even after it has exited.  ``run_speaker`` runs
-    the node's MetalLB speaker, for a pod with ``hostNetwork``.
+    ``cwd`` is the directory in which the program starts.  A name server puts itself in
+    ``name_servers``, the pod's list, through which diagnosis reviews it even after it has exited.
+    ``run_speaker`` runs the node's MetalLB speaker, for a pod with ``hostNetwork``.
     """
 
     argv: tuple[str, ...]
@@ -66,7 +64,6 @@ class ContainerContext:
     rng: random.Random
     run: CommandRunner
     cwd: str = "/"
-    watches: ClusterWatches | None = None
     name_servers: list[Callable[[], Replica]] = field(default_factory=list)
     run_speaker: Program | None = None
 

@@ -181,7 +181,7 @@ def controlplane_config(
         ),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
-        rbac=plan.spec.rbac,
+        rbac=None if plan.spec.rbac and plan.spec.is_rbac_implied else plan.spec.rbac,
         component_key=credentials.token(NODE),
         accounts={name: rules for name, rules in accounts.items() if rules},
         open_journal=lambda: _open_journal(plan),
@@ -226,10 +226,8 @@ def _users_by_token(plan: ClusterPlan, credentials: Credentials) -> dict[str, Us
     from podwire.agents.apiserver.config import UserInfo
 
     tokens = {user.token: UserInfo(user.name, user.groups) for user in credentials.users.values()}
-    if plan.spec.rbac:
-        # A node that runs alone, without the cluster file, does not know of RBAC: all its programs
-        # are this user.  Other nodes have separate tokens.
-        tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
+    # A machine's hub reads for all its nodes with this token, which also signs their own tokens.
+    tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
     return tokens
 
 

@@ -310,11 +310,11 @@ def node_config(
         from podwire.cluster.components.hub_relays import through_hub
 
         config = through_hub(plan, config)
-    return _with_users(config, plan, credentials) if plan.spec.rbac else config
+    return _with_users(config, plan, credentials)
 
 
 def _with_users(config: NodeConfig, plan: ClusterPlan, credentials: Credentials) -> NodeConfig:
-    """The configuration with a user for each of the node's programs, for RBAC."""
+    """The configuration with a user for each of the node's programs."""
     from podwire.agents.apiserver.rbac.component_tokens import component_token
     from podwire.agents.metallb.core.account import ACCOUNT
 

@@ -7,6 +7,7 @@ therefore has the roles of all of them.  Left out are the roles for what this cl
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.aggregation.core.identity import CONFIG_MAP
@@ -17,7 +18,7 @@ from podwire.agents.apiserver.rbac.core.shorthand import READ, READ_WRITE, WRITE
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -293,17 +294,26 @@ _BOUND: Final = {
 }
 
 
-def cluster_roles(accounts: Mapping[str, Sequence[Mapping[str, Any]]]) -> list[Object]:
-    """Every ClusterRole, as it is created.
-
-    ``accounts`` are service accounts of kube-system, with rules as API objects have them: each has
-    a role and a binding of its name.
-    """
-    roles = _SYSTEM | {
-        f"system:controller:{name}": _Role(rules) for name, rules in CONTROLLERS.items()
+@functools.cache
+def default_objects() -> tuple[Object, ...]:
+    """Return the default roles and bindings as they are stored; callers must not modify them."""
+    controllers = {f"system:controller:{name}": name for name in CONTROLLERS}
+    roles = _SYSTEM | {role: _Role(CONTROLLERS[name]) for role, name in controllers.items()}
+    bound = _BOUND | {
+        role: (_account(name), _user(CONTROLLER_MANAGER)) for role, name in controllers.items()
     }
-    roles |= {name: _Role(rules_of({"rules": [*rules]})) for name, rules in accounts.items()}
-    return [_cluster_role(name, role) for name, role in roles.items()]
+    return (
+        *(_cluster_role(name, role) for name, role in roles.items()),
+        *(_cluster_role_binding(name, subjects) for name, subjects in bound.items()),
+        *_of_kube_system(),
+    )
+
+
+def account_objects(accounts: Mapping[str, Sequence[Mapping[str, Any]]]) -> Iterator[Object]:
+    """Yield a ClusterRole and its binding for each service account of kube-system with rules."""
+    for name, rules in accounts.items():
+        yield _cluster_role(name, _Role(rules_of({"rules": [*rules]})))
+        yield _cluster_role_binding(name, (_account(name),))
 
 
 def _cluster_role(name: str, role: _Role) -> Object:
@@ -313,44 +323,32 @@ def _cluster_role(name: str, role: _Role) -> Object:
     if role.gathers:
         selector = {"matchLabels": {_AGGREGATE + role.gathers: "true"}}
         obj["aggregationRule"] = {"clusterRoleSelectors": [selector]}
-    return obj | {"rules": [rule.to_object() for rule in role.rules]}
+    return obj | {"rules": [rule.to_object() for rule in _gathered(role)]}
 
 
-def cluster_role_bindings(accounts: Iterable[str]) -> list[Object]:
-    """Every ClusterRoleBinding, as it is created; each has the name of its role."""
-    bound = _BOUND | {
-        f"system:controller:{name}": (_account(name), _user(CONTROLLER_MANAGER))
-        for name in CONTROLLERS
-    }
-    bound |= {name: (_account(name),) for name in accounts}
-    return [
-        _object("ClusterRoleBinding", name)
-        | {
-            "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": name},
-            "subjects": [dict(each) for each in subjects],
-        }
-        for name, subjects in bound.items()
-    ]
+def _gathered(role: _Role) -> Iterable[Rule]:
+    """Return the rules that the aggregation controller would give a role, to save its writes."""
+    if not role.gathers:
+        return role.rules
+    parts = sorted(name for name, each in _SYSTEM.items() if each.part_of == role.gathers)
+    return dict.fromkeys(rule for name in parts for rule in _gathered(_SYSTEM[name]))
 
 
-def roles_of_kube_system() -> list[Object]:
-    """What extension servers are bound to, to learn whom they can trust."""
-    role = _object("Role", READER)
-    rule = {
-        "apiGroups": [""],
-        "resources": ["configmaps"],
-        "resourceNames": [CONFIG_MAP],
-        "verbs": ["get", "list", "watch"],
-    }
-    return [role | {"rules": [rule]}]
+def _cluster_role_binding(role: str, subjects: Sequence[Object]) -> Object:
+    """Return the binding that has the name of its role."""
+    binding = _object("ClusterRoleBinding", role)
+    binding["roleRef"] = {"apiGroup": GROUP, "kind": "ClusterRole", "name": role}
+    return binding | {"subjects": [*subjects]}
 
 
-def bindings_of_kube_system() -> list[Object]:
-    """Who has these roles from the start."""
-    binding = _object("RoleBinding", f"system::{READER}")
-    subjects = [_user(CONTROLLER_MANAGER), _user(SCHEDULER)]
-    role = {"apiGroup": GROUP, "kind": "Role", "name": READER}
-    return [binding | {"roleRef": role, "subjects": subjects}]
+def _of_kube_system() -> tuple[Object, Object]:
+    """Return the Role with which extension servers learn whom they can trust, and its binding."""
+    role, binding = _object("Role", READER), _object("RoleBinding", f"system::{READER}")
+    role["metadata"]["namespace"] = binding["metadata"]["namespace"] = "kube-system"
+    role["rules"] = [on(READ, "configmaps", names=CONFIG_MAP).to_object()]
+    binding["roleRef"] = {"apiGroup": GROUP, "kind": "Role", "name": READER}
+    binding["subjects"] = [_user(CONTROLLER_MANAGER), _user(SCHEDULER)]
+    return role, binding
 
 
 def repaired(obj: Object, default: Object) -> Object | None:
@@ -361,6 +359,8 @@ def repaired(obj: Object, default: Object) -> Object | None:
         had = items(obj, "subjects")
         new = [each for each in default["subjects"] if each not in had]
         return {**obj, "subjects": [*had, *new]} if new else None
+    if obj.get("rules") == default["rules"]:
+        return None
     lacking = missing(rules_of(obj), rules_of(default))
     if not lacking:
         return None

@@ -8,23 +8,27 @@ plugin/pkg/admission/noderestriction/admission.go.
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.apiserver.rbac.core.attributes import selected
+from podwire.agents.apiserver.rbac.core.attributes import Attributes, selected
 from podwire.agents.apiserver.rbac.core.defaults import NODE_RULES
 from podwire.agents.apiserver.rbac.core.policy import Decision
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.agents.apiserver.rbac.core.attributes import Attributes
     from podwire.emulator.kube.apimachinery.objects import Object
 
 GROUP: Final = "system:nodes"
 PREFIX: Final = "system:node:"
 MIRROR: Final = "kubernetes.io/config.mirror"
+# Begins the reason of a denial that every kubelet gets at times, when its pod was just deleted.
+UNRELATED: Final = "no relationship found"
+# Kinds of requests; a kubelet sends about twenty.
+_MAX_REMEMBERED: Final = 256
 _LEASES: Final = "kube-node-lease"
 _CONTAINERS: Final = ("containers", "initContainers", "ephemeralContainers")
 
@@ -42,13 +46,19 @@ class NodePods:
     def __init__(self) -> None:
         self._needs: dict[str, dict[tuple[str, str], frozenset[tuple[str, str]]]] = {}
         self._nodes: dict[tuple[str, str], str] = {}
+        # Only these can change what a pod needs: its UID and its number of ephemeral containers.
+        self._versions: dict[tuple[str, str], tuple[object, int]] = {}
 
     def put(self, pod: Object) -> None:
         """Add or replace a pod."""
-        node = str(dig(pod, "spec", "nodeName") or "")
-        key = (namespace_of(pod), name_of(pod))
+        metadata, spec = pod["metadata"], pod.get("spec") or {}
+        key = (metadata.get("namespace", ""), metadata.get("name", ""))
+        version = (metadata.get("uid"), len(spec.get("ephemeralContainers") or ()))
+        if self._versions.get(key) == version:
+            return
         self.drop(*key)
-        if node:
+        if node := str(spec.get("nodeName") or ""):
+            self._versions[key] = version
             self._nodes[key] = node
             self._needs.setdefault(node, {})[key] = frozenset(_needed_by(pod))
 
@@ -57,6 +67,7 @@ class NodePods:
         key = (namespace, name)
         node = self._nodes.pop(key, None)
         if node is not None:
+            del self._versions[key]
             self._needs[node].pop(key)
             if not self._needs[node]:
                 del self._needs[node]
@@ -139,6 +150,12 @@ def decide_for_node(node: str, attributes: Attributes, pods: NodePods) -> Decisi
             reason = _unrelated(node, attributes, pods)
     if reason:
         return Decision(False, reason)
+    return _by_node_rules(verb, attributes.group, attributes.resource, subresource)
+
+
+@functools.lru_cache(_MAX_REMEMBERED)
+def _by_node_rules(verb: str, group: str, resource: str, subresource: str) -> Decision:
+    attributes = Attributes(verb, group, resource, subresource)
     return Decision(any(rule.allows(attributes) for rule in NODE_RULES))
 
 
@@ -148,7 +165,7 @@ def _unrelated(node: str, attributes: Attributes, pods: NodePods) -> str:
         return "No Object name found"
     if pods.need(node, attributes.namespace, attributes.resource, attributes.name):
         return ""
-    return f"no relationship found between node '{node}' and this object"
+    return f"{UNRELATED} between node '{node}' and this object"
 
 
 def _needed_by(pod: Object) -> Iterator[tuple[str, str]]:

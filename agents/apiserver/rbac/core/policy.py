@@ -7,6 +7,7 @@ Sources: k8s.io/kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.apiserver.rbac.core.rules import quoted, rules_of
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 GROUP: Final = "rbac.authorization.k8s.io"
 ACCOUNT_PREFIX: Final = "system:serviceaccount:"
+# Kinds of allowed requests; the cluster's own programs send about a hundred.
+MAX_REMEMBERED: Final = 4096
 
 
 class RoleRef(NamedTuple):
@@ -89,23 +92,39 @@ class Decision(NamedTuple):
     reason: str = ""
 
 
+class _Role:
+    """Parses a role at its first use, which most default roles never have."""
+
+    def __init__(self, obj: Object) -> None:
+        self._obj = obj
+
+    @functools.cached_property
+    def rules(self) -> tuple[Rule, ...]:
+        return rules_of(self._obj)
+
+
 class Policy:
     """Roles and bindings, changed one by one as the cluster's objects change."""
 
     def __init__(self) -> None:
-        self._rules: dict[RoleRef, tuple[Rule, ...]] = {}
+        self._roles: dict[RoleRef, _Role] = {}
         self._bindings: dict[tuple[str, str], Binding] = {}
         # Namespace ("" for the whole cluster) and subject → the names of his bindings, which a dict
         # keeps in their order.
         self._bound: dict[tuple[str, bool, str], dict[str, None]] = {}
+        # Requests that are allowed for any name.  Each change replaces the set, so that a thread
+        # cannot add an outdated decision to the current one.
+        self._allowed: set[tuple[object, ...]] = set()
 
     def put_role(self, obj: Object) -> None:
         """Add or replace a Role or ClusterRole."""
-        self._rules[_reference(namespace_of(obj), name_of(obj))] = rules_of(obj)
+        self._roles[_reference(namespace_of(obj), name_of(obj))] = _Role(obj)
+        self._allowed = set()
 
     def drop_role(self, namespace: str, name: str) -> None:
         """Remove a Role, or a ClusterRole for the namespace ""."""
-        self._rules.pop(_reference(namespace, name), None)
+        self._roles.pop(_reference(namespace, name), None)
+        self._allowed = set()
 
     def put_binding(self, obj: Object) -> None:
         """Add or replace a RoleBinding or ClusterRoleBinding."""
@@ -127,18 +146,36 @@ class Policy:
             names.pop(name, None)
             if not names:
                 self._bound.pop(key, None)
+        self._allowed = set()
 
     def rules(self, role: RoleRef) -> tuple[Rule, ...] | None:
         """The rules of a role, None if it does not exist."""
-        return self._rules.get(role)
+        found = self._roles.get(role)
+        return None if found is None else found.rules
+
+    def allows(self, user: UserInfo, attributes: Attributes) -> bool:
+        """Return whether a request is allowed; a repeated kind of request costs one lookup."""
+        verb, group, resource, subresource, _, namespace, path, _ = attributes
+        key = (user.name, user.groups, verb, group, resource, subresource, namespace, path)
+        allowed = self._allowed
+        if key in allowed:
+            return True
+        rule = next((rule for _, rule in self._grants(user, attributes)), None)
+        if rule is not None and not rule.names:
+            if len(allowed) >= MAX_REMEMBERED:
+                allowed.clear()
+            allowed.add(key)
+        return rule is not None
 
     def find(self, user: UserInfo, attributes: Attributes) -> Binding | None:
         """The binding that allows a request, None if there is none."""
+        return next((binding for binding, _ in self._grants(user, attributes)), None)
+
+    def _grants(self, user: UserInfo, attributes: Attributes) -> Iterator[tuple[Binding, Rule]]:
         for binding in self._bindings_of(user, attributes.namespace):
-            for rule in self._rules.get(binding.role, ()):
+            for rule in self.rules(binding.role) or ():
                 if rule.allows(attributes):
-                    return binding
-        return None
+                    yield binding, rule
 
     def decide(self, user: UserInfo, attributes: Attributes) -> Decision:
         """Whether a request is allowed, and why."""
@@ -151,7 +188,7 @@ class Policy:
     def rules_of_user(self, user: UserInfo, namespace: str) -> tuple[list[Rule], str]:
         """All that a user may do in a namespace, and the roles that are missing, as a text."""
         bindings = dict.fromkeys(self._bindings_of(user, namespace))
-        found = [rule for binding in bindings for rule in self._rules.get(binding.role, ())]
+        found = [rule for binding in bindings for rule in self.rules(binding.role) or ()]
         return found, self._absent(user, namespace)
 
     def _absent(self, user: UserInfo, namespace: str) -> str:
@@ -160,7 +197,7 @@ class Policy:
         texts = [
             f'{role.kind.lower()}.{GROUP} "{role.name}" not found'
             for role in roles
-            if role not in self._rules
+            if role not in self._roles
         ]
         return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]" if texts else ""
 

@@ -105,6 +105,7 @@ class Extensions:
         store = RootStore(store, [*(each.root for each in roots.values()), *viewed])
         parts = Assembly(_config_of_parts(config), self._env, store)
         parts.objects.runs = runs
+        parts.gate.trust_front_end()
         configuration = self._webhook_configuration()
         registration = Registration(self._client, config, parts.registry, configuration, log)
         async with asyncio.TaskGroup() as group:
@@ -197,7 +198,6 @@ def _config_of_parts(config: ApiServerConfig) -> ApiServerConfig:
     return dataclasses.replace(
         config,
         tokens={},
-        rbac=False,
         # The real API server forwards no request for metrics without their APIService.
         always_serves_metrics=True,
         # Served even before the definitions are known, and after a user has deleted one.

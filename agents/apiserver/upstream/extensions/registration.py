@@ -64,9 +64,11 @@ class Registration:
             WEBHOOKS: Informer(client, WEBHOOKS, log=log),
             APISERVICES: Informer(client, APISERVICES, log=log),
         }
-        single = {SERVICES: api_services.service(), DEFINITIONS: UNCONVERTED_PEERS}
-        if config.rbac:
-            single[CLUSTERROLES] = api_services.metrics_reader()
+        single = {
+            SERVICES: api_services.service(),
+            DEFINITIONS: UNCONVERTED_PEERS,
+            CLUSTERROLES: api_services.metrics_reader(),
+        }
         for resource, obj in single.items():
             self._informers[resource] = Informer(
                 client,
@@ -99,8 +101,7 @@ class Registration:
         wanted = self._api_services()
         for obj in wanted:
             await self._ensure(APISERVICES, obj)
-        if self._config.rbac:
-            await self._ensure(CLUSTERROLES, api_services.metrics_reader())
+        await self._ensure(CLUSTERROLES, api_services.metrics_reader())
         await self._bypass_metallbs_controller()
 
         stored = [self._stored(APISERVICES, obj) for obj in wanted]

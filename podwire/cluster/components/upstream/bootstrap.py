@@ -7,11 +7,8 @@ import functools
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.apiserver.rbac.core.defaults import (
-    AUTHENTICATED,
-    cluster_role_bindings,
-    cluster_roles,
-)
+from podwire.agents.apiserver.rbac.core import permissive
+from podwire.agents.apiserver.rbac.core.defaults import account_objects
 from podwire.agents.apiserver.registry.bootstrap import PERIOD_S, api_endpoints
 from podwire.agents.apiserver.upstream.extensions.core.definitions import storable
 from podwire.agents.apiserver.upstream.extensions.registration import release_fields
@@ -45,9 +42,6 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.1
 RETRY_S: Final = 0.5
-# Without --rbac, this ClusterRoleBinding lets every authenticated user do everything.
-ALLOW_ALL: Final = "podwire:allow-all"
-_RBAC: Final = "rbac.authorization.k8s.io"
 # Until it succeeds, /readyz lists its checks.
 _PASSED_CHECK: Final = re.compile(rb"\[\+\](\S+) ok")
 # With these, the API server accepts definitions, while it still creates its default roles.
@@ -119,31 +113,20 @@ def _violates_schema(error: ApiError) -> bool:
 
 async def write_permissions(client: RestClient, config: ApiServerConfig) -> None:
     """Give the nodes' programs their roles, and everyone all permissions unless RBAC is on."""
-    if not config.rbac:
-        await _ensure(client, CLUSTERROLEBINDINGS, _allow_all(), ())
-        return
-    try:
-        await client.delete(CLUSTERROLEBINDINGS, "", ALLOW_ALL)
-    except ApiError as error:
-        if not error.is_not_found:
-            raise
     # Upstream creates the default roles itself.
-    for role in cluster_roles(config.accounts):
-        if name_of(role) in config.accounts:
-            await _ensure(client, CLUSTERROLES, role, ("rules",))
-    for binding in cluster_role_bindings(config.accounts):
-        if name_of(binding) in config.accounts:
-            await _ensure(client, CLUSTERROLEBINDINGS, binding, ())
-
-
-def _allow_all() -> Object:
-    return {
-        "apiVersion": f"{_RBAC}/v1",
-        "kind": "ClusterRoleBinding",
-        "metadata": {"name": ALLOW_ALL},
-        "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": "cluster-admin"},
-        "subjects": [{"apiGroup": _RBAC, "kind": "Group", "name": AUTHENTICATED}],
-    }
+    for obj in account_objects(config.accounts):
+        if obj["kind"] == CLUSTERROLES.kind:
+            await _ensure(client, CLUSTERROLES, obj, ("rules",))
+        else:
+            await _ensure(client, CLUSTERROLEBINDINGS, obj, ())
+    selector = f"metadata.name={permissive.NAME}"
+    found = await client.list(CLUSTERROLEBINDINGS, field_selector=selector)
+    stored = next(iter(found.items), None)
+    wanted = permissive.wanted_binding(config.rbac, stored)
+    if wanted is None and stored is not None:
+        await client.delete(CLUSTERROLEBINDINGS, "", permissive.NAME)
+    elif wanted is not None and stored is None:
+        await create_unless_exists(client, CLUSTERROLEBINDINGS, wanted)
 
 
 def definitions_of(config: ApiServerConfig) -> list[Mapping[str, Any]]:

@@ -55,7 +55,7 @@ def apiserver_flags(plan: ClusterPlan, files: Files) -> Flags:
         "admission-control-config-file": files.admission_config,
         **_etcd_flags(plan),
         **_authentication_flags(plan, files),
-        **_authorization_flags(plan),
+        **_authorization_flags(),
         **_aggregation_flags(files),
         **_egress_flags(files),
         **_audit_flags(files),
@@ -87,13 +87,8 @@ def _authentication_flags(plan: ClusterPlan, files: Files) -> Flags:
     }
 
 
-def _authorization_flags(plan: ClusterPlan) -> Flags:
-    # Without --rbac, a binding gives every authenticated user all permissions.  The mode
-    # AlwaysAllow would instead close /healthz and /version to anonymous clients.
-    flags: Flags = {"authorization-mode": "Node,RBAC"}
-    if plan.spec.rbac:
-        flags["enable-admission-plugins"] = "NodeRestriction"
-    return flags
+def _authorization_flags() -> Flags:
+    return {"authorization-mode": "Node,RBAC", "enable-admission-plugins": "NodeRestriction"}
 
 
 def _aggregation_flags(files: Files) -> Flags:

@@ -10,8 +10,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import (
-    cluster_role_bindings,
-    cluster_roles,
+    default_objects,
     repaired,
 )
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
@@ -270,8 +269,14 @@ def test_component_tokens_name_their_users() -> None:
 
 
 def test_default_roles_are_restored_but_additions_are_kept() -> None:
-    roles = {obj["metadata"]["name"]: obj for obj in cluster_roles({})}
-    bindings = {obj["metadata"]["name"]: obj for obj in cluster_role_bindings({})}
+    roles = {
+        obj["metadata"]["name"]: obj for obj in default_objects() if obj["kind"] == "ClusterRole"
+    }
+    bindings = {
+        obj["metadata"]["name"]: obj
+        for obj in default_objects()
+        if obj["kind"] == "ClusterRoleBinding"
+    }
     assert bindings.keys() <= roles.keys()
     default = roles["system:discovery"]
     own = rule("get", "pods")

@@ -1,0 +1,49 @@
+"""The binding that is all there is to a cluster without RBAC, and when a cluster has it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.rbac.core.defaults import AUTHENTICATED
+from podwire.agents.apiserver.rbac.core.policy import GROUP
+from podwire.emulator.kube.apimachinery.objects import dig
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+NAME: Final = "podwire:allow-all"
+INHERITED: Final = (
+    f"this cluster was stored without RBAC, so the ClusterRoleBinding {NAME} lets every "
+    "authenticated client do everything; delete it to enforce roles"
+)
+# The binding stands for ``rbac: false``, and ends with that setting.
+_FROM_SETTING: Final = "podwire.dev/from-setting"
+
+
+def binding(*groups: str) -> Object:
+    """Return the binding that gives groups all permissions."""
+    return {
+        "apiVersion": f"{GROUP}/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": NAME},
+        "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"apiGroup": GROUP, "kind": "Group", "name": name} for name in groups],
+    }
+
+
+def wanted_binding(
+    rbac: bool | None, stored: Object | None, *, was_permissive: bool = False
+) -> Object | None:
+    """Return the binding that a starting cluster must have; None if it must have none.
+
+    ``rbac`` is None if the user has not set it.  A cluster of a release that authorized no requests
+    (``was_permissive``) then gets the binding once, and keeps it.
+    """
+    if rbac:
+        return None
+    if rbac is False:
+        metadata = {"name": NAME, "annotations": {_FROM_SETTING: "rbac"}}
+        return stored or binding(AUTHENTICATED) | {"metadata": metadata}
+    if stored is None:
+        return binding(AUTHENTICATED) if was_permissive else None
+    return None if dig(stored, "metadata", "annotations", _FROM_SETTING) else stored
