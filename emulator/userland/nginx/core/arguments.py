@@ -52,6 +52,7 @@ _CHOICES: Final = {
     "on off clean": "client_body_in_file_only",
     "off exact before": "if_modified_since",
     "html xml json jsonp": "autoindex_format",
+    "all any": "satisfy",
     "stop abort": "debug_points",
     "1.0 1.1": "proxy_http_version gzip_http_version",
     "info notice warn error": "limit_req_log_level limit_conn_log_level",

@@ -136,7 +136,8 @@ used   H,S       1   ssl_certificate ssl_certificate_key
 warn   H,S       1   http2
 refuse H,S       1   ssl_client_certificate
 refuse H,S       1   ssl_verify_client ssl? ssl_trusted_certificate ssl_password_file
-refuse H,S,L,x   1   auth_basic auth_basic_user_file
+used   H,S,L,x   1   auth_basic auth_basic_user_file
+used   H,S,L     1   satisfy
 refuse L,l       1   fastcgi_pass uwsgi_pass scgi_pass grpc_pass memcached_pass
 refuse L         0   mp4 flv empty_gif
 refuse L         1+  dav_methods
@@ -158,7 +159,7 @@ refuse S,L       1+  valid_referers
 refuse H         2   charset_map{
 refuse M         1   ssl_engine
 refuse H,S,L     1   proxy_set_body proxy_store proxy_ssl_verify? proxy_ssl_certificate
-refuse H,S,L     1   proxy_ssl_trusted_certificate proxy_ssl_name auth_request satisfy mirror
+refuse H,S,L     1   proxy_ssl_trusted_certificate proxy_ssl_name auth_request mirror
 refuse H,S,L     1   add_before_body add_after_body ssi? real_ip_header real_ip_recursive? userid
 refuse H,S,L     1   userid_domain userid_expires userid_mark userid_name userid_p3p
 refuse H,S,L     1   userid_path userid_service ancient_browser_value modern_browser_value

@@ -51,14 +51,20 @@ class Request(NamedTuple):
         return ", ".join(value for key, value in self.headers if key.lower() == name)
 
 
-def _remote_user(visit: Visit) -> str:
-    scheme, _, text = visit.request.header("Authorization").partition(" ")
+def basic_credentials(request: Request) -> tuple[bytes, bytes]:
+    """Return the user and the password of basic authentication; both are empty without it."""
+    scheme, _, text = request.header("Authorization").partition(" ")
     if scheme.lower() != "basic":
-        return ""
+        return b"", b""
     try:
-        return to_text(base64.b64decode(text, validate=True)).partition(":")[0]
+        user, colon, password = base64.b64decode(text.lstrip(), validate=True).partition(b":")
     except (binascii.Error, ValueError):
-        return ""
+        return b"", b""
+    return (user, password) if colon else (b"", b"")
+
+
+def _remote_user(visit: Visit) -> str:
+    return to_text(basic_credentials(visit.request)[0])
 
 
 def _forwarded(visit: Visit) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import address_or_none, prefix_or_none, unmapped_host
+from podwire.emulator.userland.nginx.core.access import rejection
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
     content_type,
@@ -268,27 +268,13 @@ class Visit:
 
     def _allowed(self) -> Outcome:
         """The access phase, and what comes after it."""
-        scope: Scope | None = self.scope
-        while scope is not None and not scope.own.keys() & {"allow", "deny"}:
-            scope = scope.parent
-        for rule in scope.block if scope is not None else ():
-            if rule.name in ("allow", "deny") and self._is_from(rule.args[0]):
-                if rule.name == "deny":
-                    self.log_error("access forbidden by rule")
-                    return self.fail(403)
-                break
+        if (rejected := rejection(self)) is not None:
+            return rejected
         if "try_files" in self.scope.own:
             found = self._try_files(self.scope.own["try_files"][0].args)
             if found is not None:
                 return found
         return self._content()
-
-    def _is_from(self, network: str) -> bool:
-        if network == "all":
-            return True
-        prefix = prefix_or_none(network, strict=False)
-        client = address_or_none(unmapped_host(self.request.client[0]))
-        return prefix is not None and client in prefix
 
     def _try_files(self, args: tuple[str, ...]) -> Outcome | None:
         *names, last = args
