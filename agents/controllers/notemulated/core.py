@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
+from podwire.agents.kubeproxy.core.model import SOURCE_RANGES
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.addon_kinds import (
     NOT_ENFORCED,
@@ -20,6 +21,7 @@ from podwire.emulator.kube.fields.entries import REASON
 from podwire.emulator.kube.fields.gaps import find_gaps
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
+from podwire.emulator.userland.ingress.core.access import annotation_closures
 from podwire.emulator.userland.ingress.core.rules import ANNOTATIONS as NGINX_ANNOTATIONS
 from podwire.emulator.userland.ingress.core.rules import PREFIX as NGINX
 from podwire.emulator.userland.ingress.core.settings import (
@@ -83,7 +85,7 @@ _OF_OTHERS: Final = {
         *("kubernetes.io/tls-acme", "cert-manager.io/", "external-dns.alpha.kubernetes.io/"),
     ),
 }
-_IMPLEMENTED: Final = frozenset(NGINX + name for name in NGINX_ANNOTATIONS)
+_IMPLEMENTED: Final = frozenset((SOURCE_RANGES, *(NGINX + name for name in NGINX_ANNOTATIONS)))
 # The loadbalancer controller reads these.
 _OF_BALANCERS: Final = frozenset(prefix + name for prefix in PREFIXES for name in REQUESTS)
 # These report state and request nothing, except the first two.
@@ -164,8 +166,11 @@ def _of_metadata(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
 
 
 def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]) -> Iterator[str]:
+    closures = _closures(annotations) if kind == "Ingress" else {}
     for key, value in annotations.items():
-        if key.startswith(_OF_OTHERS[kind]) and key not in _IMPLEMENTED:
+        if key in closures:
+            yield f"because of {key}, the built-in controller responds with 503: {closures[key]}"
+        elif key.startswith(_OF_OTHERS[kind]) and key not in _IMPLEMENTED:
             yield f"the annotation {key} is not emulated: no built-in component reads it"
         elif key in _IMPLEMENTED and (
             problem := value_problem(key.removeprefix(NGINX), str(value))
@@ -177,6 +182,13 @@ def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]
             yield f"the annotation {key} has no effect: the Service is not of type LoadBalancer"
         elif problem := network.annotation_problem(kind, key, str(value)):
             yield f"the annotation {key} has no effect: {problem}"
+
+
+def _closures(annotations: Mapping[str, Any]) -> dict[str, str]:
+    """Return why the rules of an Ingress are not served, by the keys of its annotations."""
+    ours = (key for key in annotations if key.startswith(NGINX))
+    options = {key.removeprefix(NGINX): str(annotations[key]) for key in ours}
+    return {NGINX + name: reason for name, reason in annotation_closures(options)}
 
 
 def warning(

@@ -34,6 +34,8 @@ _PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 _HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 _SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 # The predecessor of externalTrafficPolicy; only kube-proxy 1.5 reads it.
+# Cloud providers enforce it if the field is empty; here, only kube-proxy can.
+SOURCE_RANGES: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _ONLY_LOCAL: Final = "service.beta.kubernetes.io/external-traffic"
 # As the endpointslice controller writes them.
 _READY: Final = {"ready": True, "serving": True, "terminating": False}
@@ -140,7 +142,8 @@ def read_service(
     external_local = spec.get("externalTrafficPolicy") == "Local" or (
         behavior.reads_only_local and annotations.get(_ONLY_LOCAL) == "OnlyLocal"
     )
-    source_ranges = _prefixes(spec.get("loadBalancerSourceRanges") or (), version)
+    annotated = [each.strip() for each in annotations.get(SOURCE_RANGES, "").split(",")]
+    source_ranges = _prefixes(spec.get("loadBalancerSourceRanges") or annotated, version)
     if behavior.skips_open_ranges and any(prefix.length == 0 for prefix in source_ranges):
         # Every source is allowed, so the port needs no firewall chain.
         source_ranges = ()

@@ -23,6 +23,7 @@ from podwire.emulator.kube.client.resource import (
     SECRETS,
     SERVICES,
 )
+from podwire.emulator.userland.ingress.core.access import STATUS_ERROR
 from podwire.emulator.userland.ingress.core.admission import objections
 from podwire.emulator.userland.ingress.core.routes import routes_of
 from podwire.emulator.userland.ingress.core.rules import (
@@ -45,7 +46,9 @@ from podwire.emulator.userland.ingress.core.settings import (
 from podwire.emulator.userland.ingress.core.template import (
     CERTIFICATES,
     FAKE_CERTIFICATE,
+    USERS,
     configuration,
+    users_file,
 )
 from podwire.emulator.userland.ingress.external_names import ExternalNames
 from podwire.emulator.userland.ingress.webhook import webhook
@@ -63,6 +66,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.userland.ingress.core.access import Closure
+    from podwire.emulator.userland.ingress.core.rules import Host
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 CONTROLLER: Final = "k8s.io/ingress-nginx"
@@ -95,7 +100,7 @@ class IngressController:
         services = self._follow(SERVICES)
         slices = self._follow(ENDPOINTSLICES)
         slices.add_index(BY_SERVICE, slices_by_service)
-        secrets = self._follow(SECRETS, "type=kubernetes.io/tls")
+        secrets = self._follow(SECRETS, "type!=helm.sh/release.v1")
         # In a cluster that a release before 0.3.0 stored, the built-in Deployment lacks the flag.
         implied = BUILT_IN if self._published == BUILT_IN else ""
         self._config_map = flag_value(ctx.argv, "configmap", implied)
@@ -117,6 +122,8 @@ class IngressController:
         self._reported: dict[str, None] = {}
         self._served: dict[str, None] = {}
         self._ignored: set[str] = set()
+        # Why rules are not served, by the keys of their Ingresses.
+        self._closed: dict[str, Closure] = {}
 
     def _follow(self, resource: Any, selector: str = "", namespace: str = "") -> Any:
         informer = self._informers.informer(resource, namespace=namespace, field_selector=selector)
@@ -199,18 +206,40 @@ class IngressController:
             self._served = {
                 key_of(each): None for each in ours if key_of(each) not in self._ignored
             }
+            if not self._ignored:
+                self._report_closures(hosts)
             return False
         self._text = text
         self._ignored = set()
         if self._problem(text):
             sound = self._sound(ours, certificates)
             self._ignored = {*map(key_of, ours)} - {*map(key_of, sound)}
+            hosts = read_hosts(ours, self._known, self._defaults, self._ignored)
             ours = sound
-            hosts = read_hosts(ours, self._known, self._defaults)
             text = configuration(hosts, certificates, directives)
         self._served = {key_of(each): None for each in ours}
+        self._report_closures(hosts)
+        self._write_users(hosts)
         self._ctx.files.write(CONFIG, text.encode())
         return True
+
+    def _report_closures(self, hosts: Iterable[Host]) -> None:
+        rules = (rule for host in hosts for rule in host.rules)
+        closed = {rule.ingress: rule.access.closure for rule in rules if rule.access.closure}
+        for key, closure in closed.items():
+            if self._closed.get(key) != closure:
+                self._ctx.print(f"Ingress {key} responds with 503: {closure.reason}")
+        self._closed = closed
+
+    def _write_users(self, hosts: Iterable[Host]) -> None:
+        """Write the files of basic authentication, and remove those that are no longer in use."""
+        files = self._ctx.files
+        make_dirs(files, USERS)
+        for name in files.listdir(USERS):
+            files.remove(f"{USERS}/{name}")
+        for users in {rule.access.users for host in hosts for rule in host.rules}:
+            if users is not None:
+                files.write(users_file(users), users)
 
     def _external_names(self, ingresses: Iterable[Object]) -> Iterator[str]:
         """Yield the names to which the ExternalName backends of some Ingresses refer."""
@@ -309,9 +338,14 @@ class IngressController:
             if found is None:
                 continue
             has = items(found, "status", "loadBalancer", "ingress")
-            if has != wanted:
+            entries = wanted
+            if closure := self._closed.get(key):
+                error = STATUS_ERROR + closure.setting
+                ports = [{"port": port, "protocol": "TCP", "error": error} for port in (80, 443)]
+                entries = [{**each, "ports": ports} for each in wanted]
+            if has != entries:
                 # ingress-nginx's ClusterRole allows update, but not patch.
-                changed = {**found, "status": {"loadBalancer": {"ingress": wanted}}}
+                changed = {**found, "status": {"loadBalancer": {"ingress": entries}}}
                 try:
                     await self._client.update(INGRESSES, changed, subresource="status")
                 except (ApiError, ApiUnreachableError):

@@ -6,17 +6,19 @@ and path the older one wins, unless it is a canary.
 
 from __future__ import annotations
 
+import re
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.go.booleans import TRUE
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.ingress.core.access import ENFORCED, OPEN, Access, Closure, access_of
 from podwire.emulator.userland.ingress.core.settings import effective_options
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.client.store import Lister
 
@@ -29,12 +31,16 @@ BY_SERVICE: Final = "by-service"
 ANY_HOST: Final = "_"
 # The API server accepts any number as the port of an EndpointSlice.
 _PORTS: Final = range(1, 65536)
+_HOST_NAME: Final = re.compile(r"(?<![^\s,])(?:\*\.)?[a-z0-9][a-z0-9.-]*(?![^\s,])")
+_ALIAS: Final = Closure("server-alias", "the annotation server-alias is not emulated")
+_REJECTED: Final = Closure("configuration", "nginx rejects it, as the controller's log shows")
 # Annotations that have an effect; others are named in the log.
 ANNOTATIONS: Final = frozenset(
     (
         *("rewrite-target", "use-regex", "ssl-redirect", "force-ssl-redirect", "app-root"),
         *("permanent-redirect", "temporal-redirect", "backend-protocol", "proxy-body-size"),
         *("upstream-vhost", "proxy-read-timeout", "proxy-connect-timeout"),
+        *ENFORCED,
     )
 )
 
@@ -64,6 +70,7 @@ class Rule(NamedTuple):
     backend: Backend | None
     ingress: str
     options: Mapping[str, str]
+    access: Access = OPEN
 
 
 class Host(NamedTuple):
@@ -128,28 +135,49 @@ def _controller(ingress_class: Mapping[str, Any]) -> str:
 
 
 def read_hosts(
-    ingresses: Iterable[Mapping[str, Any]], known: Known, defaults: Mapping[str, str] | None = None
+    ingresses: Iterable[Mapping[str, Any]],
+    known: Known,
+    defaults: Mapping[str, str] | None = None,
+    rejected: Collection[str] = (),
 ) -> list[Host]:
     """Return the hosts of these Ingresses, those without a name as ANY_HOST, which comes first.
 
-    ``defaults`` is the data of the controller's ConfigMap.
+    ``defaults`` is the data of the controller's ConfigMap.  ``rejected`` are the keys of the
+    Ingresses that nginx rejects.  They are left out, unless a broader rule could then serve the
+    requests that they restrict.
     """
     rules: dict[str, dict[tuple[str, str], Rule]] = {ANY_HOST: {}}
     secrets: dict[str, str] = {}
+    closed_hosts: dict[str, Access] = {}
+    aliases: dict[str, Rule] = {}
     for ingress in sorted(ingresses, key=precedence):
         spec, namespace = ingress["spec"], namespace_of(ingress)
         options = effective_options(options_of(ingress), defaults or {})
         key = f"{namespace}/{name_of(ingress)}"
+        access = access_of(options, namespace, defaults or {}, known.secrets.get_by_key)
+        hosts = [each.get("host") or ANY_HOST for each in spec.get("rules") or ({},)]
+        if access.closure and access.closure.is_for_host:
+            closed_hosts |= dict.fromkeys(hosts, access)
+        if access != OPEN:
+            closed = Rule("/", "Prefix", None, key, {}, Access(closure=_ALIAS))
+            aliases |= dict.fromkeys(_HOST_NAME.findall(options.get("server-alias", "")), closed)
+        if key in rejected:
+            for host, path in _literal_paths(spec) if access != OPEN else ():
+                rule = Rule(
+                    path, "ImplementationSpecific", None, key, {}, Access(closure=_REJECTED)
+                )
+                rules.setdefault(host, {}).setdefault((path, rule.kind), rule)
+            continue
 
         def add(
             host: str,
             path: str,
             kind: str,
             backend: Mapping[str, Any] | None,
-            where: tuple[str, str, Mapping[str, str]] = (namespace, key, options),
+            where: tuple[str, str, Mapping[str, str], Access] = (namespace, key, options, access),
         ) -> None:
             found = find_backend(where[0], backend or {}, known)
-            rule = Rule(path, kind, found, where[1], where[2])
+            rule = Rule(path, kind, found, *where[1:])
             rules.setdefault(host or ANY_HOST, {}).setdefault((path, kind), rule)
 
         for each in spec.get("rules") or ():
@@ -165,9 +193,22 @@ def read_hosts(
             secret = f"{namespace}/{each.get('secretName') or ''}"
             for host in each.get("hosts") or [rule.get("host") or "" for rule in spec["rules"]]:
                 secrets.setdefault(host or ANY_HOST, secret)
+    for name, rule in aliases.items():
+        rules.setdefault(name, {(rule.path, rule.kind): rule})
+    for name, access in closed_hosts.items():
+        for place, rule in rules.get(name, {}).items():
+            rules[name][place] = rule._replace(access=access)
     return [
         Host(name, tuple(found.values()), secrets.get(name, "")) for name, found in rules.items()
     ]
+
+
+def _literal_paths(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the host and the start of each path that has no meaning in a regular expression."""
+    for rule in spec.get("rules") or ({},):
+        paths = [each.get("path") or "/" for each in items(rule, "http", "paths")]
+        for path in ("/",) if spec.get("defaultBackend") else paths:
+            yield rule.get("host") or ANY_HOST, re.split(r"[^\w/.-]", path)[0] or "/"
 
 
 def is_canary(ingress: Mapping[str, Any]) -> bool:

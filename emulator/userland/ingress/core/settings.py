@@ -9,6 +9,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.go.booleans import FALSE, TRUE
+from podwire.emulator.userland.ingress.core.access import DEFAULT_LISTS, key_closures
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -60,11 +61,14 @@ def switches(data: Mapping[str, str]) -> list[str]:
 
 
 def config_map_warnings(data: Mapping[str, str]) -> Iterator[str]:
-    """Yield one line for each key of the ConfigMap that has no effect."""
+    """Yield one line for each key of the ConfigMap that has no effect, or closes Ingresses."""
+    closures = dict(key_closures(data))
     for key, value in data.items():
-        if problem := value_problem(key, value):
+        if key in closures:
+            yield f"all Ingresses respond with 503: {closures[key]}"
+        elif problem := value_problem(key, value):
             yield f"the key {key} has no effect: {problem}"
         elif key in _SWITCHES and value not in (*TRUE, *FALSE):
             yield f"the key {key} has no effect: its value must be true or false"
-        elif key not in (*_FORMATS, *_SWITCHES, ALLOW_SNIPPETS, STRICT_PATHS):
+        elif key not in (*_FORMATS, *_SWITCHES, *DEFAULT_LISTS, ALLOW_SNIPPETS, STRICT_PATHS):
             yield f"the key {key} is not emulated: the built-in Ingress controller does not read it"

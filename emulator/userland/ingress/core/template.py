@@ -5,19 +5,23 @@ All user input is quoted; ``$`` is special only in the target of a rewrite.
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.go.booleans import TRUE
+from podwire.emulator.userland.ingress.core.access import CLOSED
 from podwire.emulator.userland.ingress.core.rules import ANY_HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
+    from podwire.emulator.userland.ingress.core.access import Access
     from podwire.emulator.userland.ingress.core.rules import Backend, Host, Rule
 
 HEALTH_PORT: Final = 10254
 CERTIFICATES: Final = "/etc/ingress-controller/ssl"
 FAKE_CERTIFICATE: Final = f"{CERTIFICATES}/default-fake-certificate.pem"
+USERS: Final = "/etc/ingress-controller/auth"
 _HEAD: Final = """\
 # Written by the Ingress controller; changes are lost.
 events { worker_connections 16384; }
@@ -55,6 +59,11 @@ def quoted(text: str) -> str:
 def _url(text: str) -> str:
     """A URL in which ``$`` is no variable."""
     return quoted(text.replace("$", "%24"))
+
+
+def users_file(users: bytes) -> str:
+    """Return the path of a file of users, which changes with its content."""
+    return f"{USERS}/{hashlib.sha256(users).hexdigest()[:16]}.passwd"
 
 
 def configuration(
@@ -125,10 +134,30 @@ def _places(rule: Rule, *, is_regex: bool) -> list[str]:
     return [quoted(path)]
 
 
+def _access(access: Access) -> Iterator[str]:
+    """Yield the directives of the access phase; the first rule that matches a client applies."""
+    yield from (f"deny {quoted(each)}" for each in access.denied)
+    yield from (f"allow {quoted(each)}" for each in access.allowed)
+    if access.allowed:
+        yield "deny all"
+    if access.users is not None:
+        # The realm "off" would disable authentication.
+        realm = "Off" if access.realm == "off" else " ".join(access.realm.split())
+        yield f"auth_basic {_url(realm)}"
+        yield f"auth_basic_user_file {users_file(access.users)}"
+        yield 'proxy_set_header Authorization ""'
+    if access.needs_only_one:
+        yield "satisfy any"
+
+
 def _actions(rule: Rule, host: Host) -> str:
     options, backend = rule.options, rule.backend
     name = "upstream-default-backend" if backend is None else backend.name
     lines = [f"      set $proxy_upstream_name {quoted(name)};\n"]
+    if closure := rule.access.closure:
+        body = _url(f"{CLOSED}{closure.reason}\n")
+        return "".join([*lines, f"      default_type text/plain;\n      return 503 {body};\n"])
+    lines += (f"      {directive};\n" for directive in _access(rule.access))
     secure = options.get("force-ssl-redirect") in TRUE or (
         host.secret and options.get("ssl-redirect", "true") in TRUE
     )

@@ -15,6 +15,7 @@ from podwire.apps.reach.inputs.validation import read_ingress
 from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of
+from podwire.emulator.userland.ingress.core.access import is_unenforced
 from podwire.emulator.userland.ingress.core.routes import (
     arguments_of,
     is_controller,
@@ -26,6 +27,7 @@ from podwire.emulator.userland.ingress.core.rules import (
     CLASS_ANNOTATION,
     DEFAULT_CLASS,
     PREFIX,
+    options_of,
     precedence,
     watches_without_class,
 )
@@ -43,11 +45,15 @@ PORTS: Final = (80, 443, 10254)
 # Of the Ingresses for one host, so many keep their order of age; each takes a second to create.
 MAX_AGES: Final = 5
 _FLAGS: Final = ("controller-class", "ingress-class", "publish-service", "publish-status-address")
-_ANNOTATIONS: Final = (CLASS_ANNOTATION, *(PREFIX + name for name in (*ANNOTATIONS, "canary")))
+# Authentication needs a Secret, which is not copied.
+_COPIED: Final = ("canary", *(name for name in ANNOTATIONS if not name.startswith("auth-")))
+_ANNOTATIONS: Final = (CLASS_ANNOTATION, *(PREFIX + name for name in _COPIED))
 _UNKNOWN_CONTROLLER: Final = "podwire.dev/not-emulated"
 _UNSERVED: Final = "Ingresses that are not served, because their controller is not emulated"
 _ASSUMED_CLASSES: Final = "IngressClasses that are assumed to exist, because the dump has none"
 _NO_CERTIFICATE: Final = "Ingresses with a self-signed certificate in place of their Secret"
+
+_UNRESTRICTED: Final = "Ingresses without their authentication, rate limits or snippets"
 
 
 def runs_controller(template: Object) -> bool:
@@ -99,6 +105,9 @@ def ingress_objects(
             differences.add(_UNSERVED, key_of(ingress))
         elif items(ingress, "spec", "tls"):
             differences.add(_NO_CERTIFICATE, key_of(ingress))
+        options = options_of(ingress).items()
+        if any(key not in _COPIED and is_unenforced(key, value) for key, value in options):
+            differences.add(_UNRESTRICTED, key_of(ingress))
 
     if given:
         # The built-in default class would repair an Ingress that lacks one.

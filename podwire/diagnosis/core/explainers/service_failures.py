@@ -103,9 +103,9 @@ def explain_other_family(attempt: Attempt, evidence: Evidence) -> Finding | None
 
 
 def judged(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Exchange:
-    """Return ``exchange``, as a failure if it is an Ingress controller's 404 for lack of a rule."""
-    is_not_found = exchange.http_status == HTTPStatus.NOT_FOUND
-    if is_not_found and _explain_response(attempt, exchange, evidence):
+    """Return ``exchange``, as a failure if it is an Ingress controller's own 403 or 404."""
+    is_rejected = exchange.http_status in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+    if is_rejected and _explain_response(attempt, exchange, evidence):
         return replace(exchange, result="http-error")
     return exchange
 
@@ -120,10 +120,25 @@ def _explain_response(attempt: Attempt, exchange: Exchange, evidence: Evidence) 
         return None
     target = attempt.destination
     if target.kind == "Ingress" or _has_reached_ingress_controller(attempt, evidence):
-        return why_request_failed(target.host, target.path, exchange.http_status, evidence)
+        status, source = exchange.http_status, _source_at_server(attempt, exchange)
+        return why_request_failed(
+            target.host, target.path, status, evidence, body=exchange.body, source=source
+        )
     service = probed_service(attempt, evidence)
     responses = [response.exchange for response in attempt.responses]
     return why_status_differs(service, responses, evidence) if service else None
+
+
+def _source_at_server(attempt: Attempt, request: Exchange) -> str:
+    """Return the client's address after all translation, or "" if no traced packet shows it."""
+    connections = (x for x in attempt.exchanges if x.purpose == "connect")
+    for exchange in (request, *connections):
+        if request.endpoint not in ("", exchange.endpoint):
+            continue
+        for step in exchange.steps:
+            if (step["event"], step["direction"]) == ("deliver", "request"):
+                return step["header"]["src"]
+    return ""
 
 
 def _has_reached_ingress_controller(attempt: Attempt, evidence: Evidence) -> bool:

@@ -185,6 +185,7 @@ class FindingKind(StrEnum):
     INGRESS_BACKEND = "ingress-backend"  # A backend's Service or port does not exist.
     INGRESS_HOST = "ingress-host"  # No rule matches the host.
     INGRESS_PATH = "ingress-path"  # No rule matches the path.
+    INGRESS_ACCESS = "ingress-access"  # A restriction excludes the client, or cannot be enforced.
     INGRESS_CERTIFICATE = "ingress-certificate"  # The Secret for a host's certificate is unusable.
     RULE_CONFLICT = "rule-conflict"  # A rule or a listener hides another object's rule.
     MISROUTED = "misrouted"  # A rule or a Service sends a request to the wrong server or path.

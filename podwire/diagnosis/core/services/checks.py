@@ -14,6 +14,7 @@ from podwire.diagnosis.core.model.finding import Finding, FindingKind, Subject
 from podwire.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.diagnosis.core.services.images import check_stand_ins
+from podwire.diagnosis.core.services.ingress_access import closure
 from podwire.diagnosis.core.services.ingress_backends import backend_mismatch
 from podwire.diagnosis.core.services.ingresses import class_problem
 from podwire.diagnosis.core.services.pods import (
@@ -136,7 +137,7 @@ def _check_pods(evidence: Evidence) -> Iterator[Finding]:
 def _check_ingresses(evidence: Evidence) -> Iterator[Finding]:
     """Yield the Ingresses that no controller serves, or that name a wrong backend."""
     for ingress in evidence.all("Ingress"):
-        if finding := class_problem(ingress, evidence):
+        if finding := class_problem(ingress, evidence) or closure(ingress):
             yield finding
         for route in routes_of(ingress):
             if finding := backend_mismatch(route, evidence):

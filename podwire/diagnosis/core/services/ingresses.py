@@ -15,6 +15,7 @@ from podwire.diagnosis.core.journal.undoing import command_line
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, with_effect
 from podwire.diagnosis.core.services.addresses import about_address
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.diagnosis.core.services.ingress_access import why_rejected
 from podwire.diagnosis.core.services.ingress_backends import (
     about_ingress,
     why_backend_fails,
@@ -240,15 +241,20 @@ def controller_services(evidence: Evidence) -> list[Object]:
     return services
 
 
-def why_request_failed(host: str, path: str, status: int, evidence: Evidence) -> Finding | None:
+def why_request_failed(
+    host: str, path: str, status: int, evidence: Evidence, *, body: str = "", source: str = ""
+) -> Finding | None:
     """Explain the error status with which the Ingress controller responded to a request.
 
-    Return None if the backend itself may have sent the status.
+    ``source`` is the client's address as the controller sees it.  Return None if the backend itself
+    may have sent the status.
     """
     host = host.lower()
     path = path.partition("?")[0] or "/"
     # The scheme decides only about redirects.
     if prediction := predict(evidence.derived(served_routes), "https", host, path):
+        if finding := why_rejected(prediction.route.ingress, status, body, source):
+            return finding
         return why_backend_fails(prediction.route, evidence) if status in _BACKEND_ERRORS else None
     all_routes = _routes_by_age(evidence)
     host_routes = routes_at(all_routes, host)

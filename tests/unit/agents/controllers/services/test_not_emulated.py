@@ -31,7 +31,7 @@ def test_the_pod_template_of_a_workload_is_checked() -> None:
         ("Ingress", "kubernetes.io/ingress.class", False),
         ("Ingress", "nginx.ingress.kubernetes.io/whitelist-source-range", True),
         ("Service", "service.kubernetes.io/topology-mode", False),
-        ("Service", "service.beta.kubernetes.io/load-balancer-source-ranges", True),
+        ("Service", "service.beta.kubernetes.io/load-balancer-source-ranges", False),
         ("Pod", "sidecar.istio.io/inject", True),
         ("Node", "kube-router.io/peer.ips", True),
     ],
