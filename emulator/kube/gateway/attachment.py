@@ -91,6 +91,9 @@ class Parent(NamedTuple):
     backends: tuple[tuple[Backend, ...], ...]
     # The mirrors of each of the route's rules, including those of its backends.
     mirrors: tuple[tuple[Mirror, ...], ...]
+    # Like ``hostnames``, for a route that is not accepted because of a filter that may reject
+    # requests.  It keeps its requests from broader routes, and serves none of them.
+    closed: dict[str, tuple[str, ...]] | None = None
 
     def all_backends(self) -> Iterator[Backend]:
         """Yield the backends of all rules, and then those of all mirrors."""
@@ -322,7 +325,8 @@ def _parent(
     if malformed:
         return rejected(malformed)
     if is_built_in and (unsupported := support.route_problem(route)):
-        return rejected(unsupported)
+        parent = rejected(unsupported)
+        return parent._replace(closed=hostnames) if support.may_restrict(route) else parent
     return Parent(route, reference, None, hostnames=hostnames, backends=backends, mirrors=mirrors)
 
 

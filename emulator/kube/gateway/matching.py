@@ -164,7 +164,7 @@ class Matcher:
         # By the name of a listener and a hostname, in the order of the table.
         self._parents: dict[tuple[str, str], list[Parent]] = {}
         for parent in table.parents:
-            for listener_name, hostnames in parent.hostnames.items():
+            for listener_name, hostnames in (parent.closed or parent.hostnames).items():
                 for hostname in hostnames:
                     self._parents.setdefault((listener_name, hostname), []).append(parent)
         # With the same keys; the first request for a hostname creates its entry.
@@ -229,6 +229,8 @@ class Matcher:
                 self._matches[key] = _HostnameMatches(self._parents[key])
             if best := self._matches[key].best(values):
                 parent, number = best.parent, best.number
+                if parent.closed:
+                    break
                 resolved = parent.backends[number], parent.mirrors[number]
                 return Match(listener, parent.route, number, best.rule, best.match, *resolved)
         message = f"no rule for {host} matches {request.method} {request.target}"
@@ -304,7 +306,8 @@ def routes_for_host(table: Table, listener: Listener, host: str) -> list[Object]
     host = _normalized_host(host)
     routes = []
     for parent in table.parents:
-        if any(covers(name, host) for name in parent.hostnames.get(listener.name, ())):
+        hostnames = (parent.closed or parent.hostnames).get(listener.name, ())
+        if any(covers(name, host) for name in hostnames):
             routes.append(parent.route)
     return routes
 

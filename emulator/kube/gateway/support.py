@@ -125,6 +125,13 @@ def route_problem(route: Object) -> GatewayProblem | None:
     return _unsupported(parts) or _expression_problem(route)
 
 
+def may_restrict(route: Object) -> bool:
+    """Return whether a route with valid matches has a filter that may reject requests."""
+    rules = items(route, "spec", "rules")
+    types = {each["type"] for rule in rules for _, each in filters_of(rule)}
+    return not types <= {*_FILTERS, "CORS"} and _expression_problem(route) is None
+
+
 def _unsupported_parts_of_rule(rule: Object, path: str) -> Iterator[str]:
     """Yield a phrase for each field, filter and match type of a rule that is not implemented."""
     yield from _other_fields(rule, _RULE_FIELDS, path)
