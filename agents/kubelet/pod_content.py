@@ -25,6 +25,7 @@ from podwire.agents.kubelet.core.tokens import Token, needs_renewal, token_specs
 from podwire.agents.kubelet.core.volumes import (
     VolumeError,
     build_volumes,
+    check_storage,
     claim_names,
     env_sources,
     read_only_claims,
@@ -132,6 +133,8 @@ class PodContent:
         }
         # Detect errors now, before the pod gets an address.
         volumes = build_volumes(pod, self._config, lambda *key: found.get(key), lambda _: "", ())
+        if pod.uid not in self._objects:
+            self._check_storage(pod, found)
         for name, volume in volumes.items():
             if volume.host_path:
                 try:
@@ -145,6 +148,15 @@ class PodContent:
         self._shown[pod.uid], self._mounted[pod.uid] = _texts(pod), pod.volumes
         self._reread.pop(pod.uid, None)
         self._rewrite(pod)
+
+    def _check_storage(self, pod: PodSpec, found: Mapping[tuple[str, str], Object | None]) -> None:
+        def has_directory(path: str) -> bool:
+            return (self._config.state_dir / path.lstrip("/")).is_dir()
+
+        def is_in_use(volume: str) -> bool:
+            return any(("persistentvolume", volume) in each for each in self._objects.values())
+
+        check_storage(pod, lambda *key: found.get(key), has_directory, is_in_use)
 
     def _as_prepared(self, pod: PodSpec) -> PodSpec:
         """Return the pod with only the volumes that have been set up."""
@@ -349,7 +361,7 @@ class PodContent:
         user, group = (int(spec.security.get(key) or 0) for key in ("runAsUser", "runAsGroup"))
         root.user = (user, group)
         volumes = self._pod_volumes(pod, sandbox)
-        protected = read_only_claims(pod)
+        protected = read_only_claims(pod, lambda *key: self._objects.get(pod.uid, {}).get(key))
         for mount, sub_path in zip(spec.mounts, sub_paths, strict=True):
             volume = volumes.get(mount["name"])
             if volume is not None:

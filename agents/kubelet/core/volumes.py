@@ -14,7 +14,8 @@ from podwire.agents.kubelet.core.environment import (
 from podwire.agents.kubelet.core.tokens import token_spec
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery import quantity
-from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims, unemulated_storage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -32,6 +33,10 @@ if TYPE_CHECKING:
 # Volumes whose files come from the API server.
 API_KINDS: Final = ("configMap", "secret", "downwardAPI")
 DEFAULT_MODE: Final = 0o644
+_NO_DRIVER: Final = (
+    "{kind} volumes are not emulated; use an emptyDir, or a claim of the class local-path, whose "
+    "pods share its files on one node"
+)
 
 
 class VolumeError(PodwireError):
@@ -86,13 +91,47 @@ def claim_names(pod: PodSpec) -> tuple[str, ...]:
 def directory_of(volume: Mapping[str, Any]) -> str:
     """Return the directory of a PersistentVolume on its node.
 
-    Volumes of storage that is not emulated are a directory of each node that uses them.
+    Storage that is not emulated has one only where a release before 0.8 has mounted it.
     """
     spec = volume["spec"]
     for kind in ("hostPath", "local"):
         if path := (spec.get(kind) or {}).get("path"):
             return str(path)
     return f"/var/lib/kubelet/volumes/{volume['metadata']['name']}"
+
+
+def check_storage(
+    pod: PodSpec,
+    lookup: Lookup,
+    has_directory: Callable[[str], bool],
+    is_in_use: Callable[[str], bool],
+) -> None:
+    """Raise VolumeError for a volume that would not have the data or the access that it promises.
+
+    ``is_in_use`` is whether another pod of the node has a PersistentVolume.  Storage without a
+    driver still mounts where a release before 0.8 has mounted it, as a plain directory.
+    """
+    statuses = (
+        *items(pod.obj, "status", "initContainerStatuses"),
+        *items(pod.obj, "status", "containerStatuses"),
+    )
+    has_run = any(each.get("containerID") or each.get("lastState") for each in statuses)
+    for volume in pod.volumes:
+        if (kind := unemulated_storage(volume)) and not has_run:
+            raise VolumeError(volume["name"], _NO_DRIVER.format(kind=kind))
+    for used in pod_claims(pod.name, {"volumes": pod.volumes}):
+        if (bound := _bound_volume(used, lookup)) is None:
+            continue
+        name = name_of(bound)
+        if (kind := unemulated_storage(bound["spec"])) and not has_directory(directory_of(bound)):
+            raise VolumeError(
+                used.volume, f"PersistentVolume {name}: {_NO_DRIVER.format(kind=kind)}"
+            )
+        if "ReadWriteOncePod" in items(bound, "spec", "accessModes") and is_in_use(name):
+            raise VolumeError(
+                used.volume,
+                "volume uses the ReadWriteOncePod access mode and is already in use by another pod",
+            )
 
 
 def env_sources(pod: PodSpec) -> tuple[tuple[str, str], ...]:
@@ -118,10 +157,7 @@ def build_volumes(
     token: TokenSource,
     pod_ips: tuple[str, ...],
 ) -> dict[str, VolumeFiles]:
-    """Return every volume by name; VolumeError for one whose source is missing.
-
-    Volumes of other kinds (nfs, …) are empty directories.
-    """
+    """Return every volume by name; VolumeError for one whose source is missing."""
     return {
         volume["name"]: _volume(volume, pod, config, lookup, token, pod_ips)
         for volume in pod.volumes
@@ -188,9 +224,21 @@ def exceeded_size_limit(pod: PodSpec, size_of: Callable[[str], int]) -> str:
     return ""
 
 
-def read_only_claims(pod: PodSpec) -> set[str]:
-    """Return the volumes whose claim is read-only in every container, whatever its mount asks."""
-    return {
+def _bound_volume(used: PodClaim, lookup: Lookup) -> Mapping[str, Any] | None:
+    name = dig(lookup("persistentvolumeclaim", used.name), "spec", "volumeName")
+    return lookup("persistentvolume", name) if name else None
+
+
+def read_only_claims(pod: PodSpec, lookup: Lookup) -> set[str]:
+    """Return the volumes that are read-only in every container, whatever its mount asks."""
+    found = set()
+    for used in pod_claims(pod.name, {"volumes": pod.volumes}):
+        spec = dig(_bound_volume(used, lookup), "spec") or {}
+        # A hostPath volume has no mount options.
+        has_option = "ro" in items(spec, "mountOptions") and "hostPath" not in spec
+        if has_option or dig(spec, unemulated_storage(spec), "readOnly"):
+            found.add(used.volume)
+    return found | {
         volume["name"]
         for volume in pod.volumes
         if (volume.get("persistentVolumeClaim") or {}).get("readOnly")

@@ -5,13 +5,26 @@ Source: k8s.io/component-helpers/storage/ephemeral.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+
+# The sources of volumes, in pods and in PersistentVolumes, for which nodes have no driver.
+UNEMULATED_STORAGE: Final = (
+    *("awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "csi", "fc"),
+    *("flexVolume", "flocker", "gcePersistentDisk", "gitRepo", "glusterfs", "image", "iscsi"),
+    *("nfs", "photonPersistentDisk", "portworxVolume", "quobyte", "rbd", "scaleIO", "storageos"),
+    "vsphereVolume",
+)
+
+
+def unemulated_storage(source: Mapping[str, Any]) -> str:
+    """Return the kind of a pod's volume or a PersistentVolume's spec if it has no driver, or ""."""
+    return next((kind for kind in source if kind in UNEMULATED_STORAGE), "")
 
 
 class PodClaim(NamedTuple):

@@ -23,6 +23,8 @@ class NotEmulated(NamedTuple):
     Otherwise a component that runs with both ignores it, such as the kubelet."""
     reason: str = REASON
     """The reason of its Event."""
+    closes: bool = False
+    """Whether the field restricts or shares data or traffic, so that its object does not work."""
 
 
 class Implemented(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.kube.client.podclaims import UNEMULATED_STORAGE
 from podwire.emulator.kube.fields.common import LABEL_SELECTOR, OBJECT, template_metadata
 from podwire.emulator.kube.fields.containers import FIELD_REFERENCE, RESOURCE_REFERENCE
 from podwire.emulator.kube.fields.entries import (
@@ -87,10 +88,7 @@ VOLUME: Final = {
         ephemeral=used_by(_EPHEMERAL, volumeClaimTemplate=_CLAIM_TEMPLATE),
         persistentVolumeClaim=used_by(_CLAIMS, "claimName") | used_by(_VOLUMES, "readOnly"),
     ),
-    **each_of(
-        "awsElasticBlockStore azureDisk azureFile cephfs cinder csi fc flexVolume flocker "
-        "gcePersistentDisk gitRepo glusterfs image iscsi nfs photonPersistentDisk portworxVolume "
-        "quobyte rbd scaleIO storageos vsphereVolume",
-        NotEmulated("the volume is an empty directory of this pod"),
+    **dict.fromkeys(
+        UNEMULATED_STORAGE, NotEmulated("a pod that mounts it gets FailedMount", closes=True)
     ),
 }

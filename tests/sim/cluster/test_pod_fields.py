@@ -116,10 +116,9 @@ async def check_volumes(cluster: podwire.Cluster) -> None:
 
 
 async def check_warnings(cluster: podwire.Cluster) -> None:
-    text = "spec.volumes[0].nfs is not emulated: the volume is an empty directory of this pod"
+    text = "spec.volumes[0].nfs is not emulated: a pod that mounts it gets FailedMount"
     with pytest.warns(UserWarning, match="nfs is not emulated"):
         await cluster.apply(with_volumes("shared", files={"nfs": {"server": "a", "path": "/"}}))
-    await cluster.wait("pod/shared")
     await asyncio.sleep(1)
     assert await messages(cluster, "shared", "NotEmulated") == [text]
 
