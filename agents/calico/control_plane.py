@@ -153,6 +153,11 @@ def cluster_policy_admission(
     if (schema := SCHEMAS.get(str(new.get("kind")))) is None:
         return ValidationResult()
     errors = tuple((e.field, e.value, e.detail or e.body()) for e in validation.errors(new))
+    if not errors:
+        stored = validation.lost_restrictions(old or {})
+        lost = (path for path in validation.lost_restrictions(new) if path not in stored)
+        reason = "this peer is not emulated, so the rule would not apply; use networks instead"
+        errors = tuple((path, "", reason) for path in lost)
     if not errors and (size := len(dump_json(global_policy(new)))) > MAX_CONVERTED_BYTES:
         reason = f"its rules need more than {MAX_CONVERTED_BYTES} bytes in etcd; split the policy"
         errors = (("spec", size, reason),)

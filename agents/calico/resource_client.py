@@ -35,7 +35,11 @@ from podwire.agents.calico.resources.kinds import (
     to_stored,
 )
 from podwire.agents.calico.resources.net import read_cidr, read_ip
-from podwire.agents.calico.resources.unenforced import reject_unsupported_rules
+from podwire.agents.calico.resources.unenforced import (
+    REJECTED,
+    reject_restrictions,
+    reject_unsupported_rules,
+)
 from podwire.agents.calico.resources.validation.policy import shown_name, storage_name
 from podwire.agents.calico.resources.validation.pool import (
     check_changed_pool,
@@ -118,6 +122,7 @@ class ResourceClient:
             )
         ready = prepare(resource)
         reject_unsupported_rules(ready)
+        reject_restrictions(ready)
         if ready["kind"] == "IPPool":
             await self._check_new_pool(ready)
         metadata = ready["metadata"]
@@ -144,6 +149,8 @@ class ResourceClient:
         if ready["kind"] == "IPPool":
             old = await self.get("IPPool", name_of(ready))
             check_changed_pool(old, ready)
+        elif ready["kind"] in REJECTED:
+            reject_restrictions(ready, await self.get(ready["kind"], name_of(ready)))
         stored = self._to_datastore(ready)
         kvp = KVPair(key_of_resource(stored), stored, int(version))
         try:

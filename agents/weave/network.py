@@ -80,7 +80,7 @@ class Weave(WeaveNetworkSettings):
         """The DaemonSet weave-net."""
         from podwire.agents.weave.node.system_pod import system_pod
 
-        return system_pod()
+        return system_pod(is_encrypted=bool(self.password))
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:

@@ -185,7 +185,7 @@ flannel:
         prints: /coreos.com/network/subnets/10.2.
 
 Calico's felix:
-  - text: Host endpoints, preDNAT, doNotTrack (stored with a warning)
+  - text: Host endpoints (rejected), and thus preDNAT and doNotTrack
     probes:
       - run: calicoctl apply -f -
         stdin: |
@@ -193,7 +193,7 @@ Calico's felix:
           kind: HostEndpoint
           metadata: {name: unused}
           spec: {node: node-0, interfaceName: eth9}
-        warned: policy is enforced only on workload endpoints, not on host endpoints
+        rejected: host endpoints are not emulated
       - run: calicoctl apply -f -
         stdin: |
           apiVersion: projectcalico.org/v3
@@ -245,7 +245,7 @@ Calico's felix:
           kind: FelixConfiguration
           metadata: {name: node.wireguard}
           spec: {wireguardEnabled: true}
-        warned: spec.wireguardEnabled is not emulated
+        rejected: WireGuard is not emulated
 
 Calico's IPAM and CNI plugin:
   - text: LoadBalancer addresses

@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.flags import is_flag, split_flag
 
 if TYPE_CHECKING:
@@ -22,11 +23,14 @@ MAX_SHOWN: Final = 60
 class Fixed(NamedTuple):
     """A setting that cannot be changed: ``instead`` says what happens with any value.
 
-    ``agrees`` has the values that ask for just that, in any case, separated by spaces.
+    ``agrees`` has the values that ask for just that, in any case, separated by spaces.  If the
+    setting ``restricts`` data or traffic, the program fails with any other value, and ``instead``
+    says why.
     """
 
     instead: str
     agrees: str = ""
+    restricts: bool = False
 
 
 # The imitation applies the setting, or no value of it makes a difference.
@@ -64,6 +68,14 @@ def ignored(entry: Fixed, value: Any, name: str, sign: str = "=", place: str = "
         text = " ".join(text.split())
         name += sign + (text if len(text) <= MAX_SHOWN else f"{text[:MAX_SHOWN]}…")
     yield f"{name}{place and f' in {place}'} ({entry.instead})"
+
+
+def reject_restrictions(table: Table, variables: Mapping[str, str]) -> None:
+    """Raise UsageError for a variable that asks for a restriction which is not emulated."""
+    for name, value in variables.items():
+        entry = entry_of(table, name)
+        for text in ignored(entry, value, f"the variable {name}") if entry.restricts else ():
+            raise UsageError(f"cannot apply {text}; remove it to run without that protection")
 
 
 def ignored_fields(document: Mapping[Any, Any], table: Table, file: str) -> Iterator[str]:

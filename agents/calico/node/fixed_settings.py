@@ -42,7 +42,7 @@ VARIABLES: Final[Table] = {
     "FELIX_IPTABLESBACKEND": Fixed("nodes have only one variant of iptables", "Auto"),
     "FELIX_INTERFACEPREFIX": Fixed("pods' interfaces begin with cali", "cali"),
     "FELIX_PROMETHEUSMETRICSENABLED": Fixed("felix serves no metrics", "false"),
-    "FELIX_WIREGUARDENABLED*": Fixed("traffic between nodes is unencrypted", "false"),
+    "FELIX_WIREGUARDENABLED*": Fixed("WireGuard is not emulated", "false 0 no n f", restricts=True),
     "FELIX_*": Fixed("felix behaves as with the default"),
 }
 INIT_VARIABLES: Final[Table] = {

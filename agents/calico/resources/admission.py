@@ -12,7 +12,7 @@ from podwire.agents.calico.resources.effective_fields import warnings_about
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import spec_of
 from podwire.agents.calico.resources.known_fields import Path, unknown_paths
-from podwire.agents.calico.resources.unenforced import reject_unsupported_rules
+from podwire.agents.calico.resources.unenforced import reject_restrictions, reject_unsupported_rules
 from podwire.agents.calico.resources.validation.pool import (
     check_changed_pool,
     check_overlap,
@@ -55,6 +55,7 @@ def _validate(
     try:
         ready = prepare(new)
         reject_unsupported_rules(ready)
+        reject_restrictions(ready, old)
         if new["kind"] == "IPPool":
             _check_pool(ready, old, others)
     except ValidationError as error:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import name_of, namespace_of, spec_of
+from podwire.emulator.kube.apimachinery.objects import dig
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -13,6 +14,24 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
 
 _POLICIES: Final = ("NetworkPolicy", "GlobalNetworkPolicy")
+
+# The restrictions that are not emulated, and that no write may therefore switch on: by kind, the
+# path of each field below ``spec``, and what would happen.
+REJECTED: Final[Mapping[str, Mapping[str, str]]] = {
+    "FelixConfiguration": dict.fromkeys(
+        ("wireguardEnabled", "wireguardEnabledV6"),
+        "WireGuard is not emulated, so traffic between nodes would stay unencrypted",
+    ),
+    "HostEndpoint": {
+        "node": "host endpoints are not emulated, so no policy would protect the node; "
+        "write iptables rules on it instead"
+    },
+    "KubeControllersConfiguration": {
+        "controllers.node.hostEndpoint.autoCreate": (
+            "host endpoints are not emulated, so no policy would protect the nodes"
+        )
+    },
+}
 
 
 def unenforced(resource: Resource) -> tuple[str, ...]:
@@ -51,6 +70,14 @@ def _of_policy(label: str, spec: Mapping[str, Any]) -> Iterator[str]:
 def applies_to_workloads(spec: Mapping[str, Any]) -> bool:
     """Whether a policy applies to workloads' packets."""
     return not (spec.get("preDNAT") or spec.get("doNotTrack"))
+
+
+def reject_restrictions(resource: Resource, old: Resource | None = None) -> None:
+    """Raise ValidationError for a restriction that would have no effect, unless ``old`` has it."""
+    for path, reason in REJECTED.get(str(resource.get("kind")), {}).items():
+        value, before = (dig(each, "spec", *path.split(".")) for each in (resource, old))
+        if value not in (None, False, "Disabled", before):
+            raise ValidationError(ErroredField(f"spec.{path}", reason, value))
 
 
 def reject_unsupported_rules(resource: Resource) -> None:

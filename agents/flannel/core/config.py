@@ -45,6 +45,8 @@ _KNOWN_BACKENDS: Final = (
     "udp", "vxlan", "wireguard",
 )  # fmt: skip
 SUPPORTED_BACKENDS: Final = ("vxlan", "host-gw")
+# No other backend may stand in for these.
+ENCRYPTED_BACKENDS: Final = ("ipsec", "wireguard")
 
 
 class ConfigError(UsageError):

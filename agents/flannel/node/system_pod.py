@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.cni.conf import default_conf
 from podwire.agents.cni.ignored_fields import ignored_when_installed
 from podwire.agents.flannel.core.config import (
+    ENCRYPTED_BACKENDS,
     SUPPORTED_BACKENDS,
     VXLAN_OVERHEAD,
     ConfigError,
@@ -141,6 +142,12 @@ def read_backend(
         raise ConfigError(f"Failed to create SubnetManager: {FILE}: {error}") from None
     before, after = json.loads(first[FILE]), json.loads(data[FILE])
     backend = config.backend
+    if backend.type in ENCRYPTED_BACKENDS:
+        raise ConfigError(
+            f"Error fetching backend: {backend.type} is not emulated, so traffic would be "
+            f"unencrypted; to accept that, set Backend.Type in {FILE} to "
+            f"{' or '.join(SUPPORTED_BACKENDS)}"
+        )
     installed = parse_network_config(first[FILE].encode())
     ignored = [*fixed_settings.ignored_network_fields(after, config, installed, FILE)]
     if folded(after).get("backend") == before["Backend"] or backend.type not in SUPPORTED_BACKENDS:

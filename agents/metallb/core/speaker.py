@@ -68,6 +68,8 @@ def speaker_config(
         try:
             if peer.router_id not in (None, router_id):
                 raise UsageError(f"another BGPPeer sets routerID to {format_ip(router_id)}")
+            if peer.password or peer.password_secret:
+                raise UsageError("its password is not emulated; remove it to peer without one")
             own = [route for route in routes if route.is_for(peer)]
             sessions.append(_session(peer, _source(peer, ip, addresses), own))
         except UsageError as error:

@@ -16,6 +16,7 @@ from podwire.agents.node.system_pods.startup import find_worker, until_settled, 
 from podwire.agents.node_base.core.ignored_settings import ignored_settings
 from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.setting_tables import reject_restrictions
 from podwire.emulator.host.control.supervisor_messages import AWAITS_NETWORK
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
@@ -217,6 +218,7 @@ class SystemPods:
         system = dataclasses.replace(system, namespace=start.pod.namespace)
         self.systems = tuple(system if x.name == system.name else x for x in self.systems)
         try:
+            reject_restrictions(system.containers[0].fixed_variables, settings.env)
             if system.name != KUBE_PROXY:
                 self._network.configure_container(settings.argv, settings.env)
                 self._programs.unused = self._network.unused_units
@@ -271,6 +273,7 @@ class SystemPods:
 
     def check(self, system: SystemPod, settings: Settings) -> Sequence[Misconfiguration]:
         """Like ``NodeNetwork.check_pod``, but also for kube-proxy."""
+        reject_restrictions(system.containers[0].fixed_variables, settings.env)
         if system.name != KUBE_PROXY:
             return self._network.check_pod(settings.argv, settings.env, settings.data)
         self._read_proxies(settings)

@@ -8,12 +8,15 @@ from podwire.agents.weave.settings import WEAVE, WEAVE_NPC
 from podwire.emulator.base.setting_tables import Fixed, each_of
 
 
-def system_pod() -> SystemPod:
+def system_pod(*, is_encrypted: bool = False) -> SystemPod:
     """Describe the pod: the router, and the policy controller."""
     variables = {
         **each_of("HOSTNAME INIT_CONTAINER"),
         "*": Fixed("the settings of the cluster file apply"),
     }
+    if not is_encrypted:
+        problem = "only network.password in the cluster file enables encryption"
+        variables["WEAVE_PASSWORD"] = Fixed(problem, restricts=True)
     probe = {"httpGet": {"host": "127.0.0.1", "path": "/status", "port": PORT}}
     router = SystemContainer(
         WEAVE,

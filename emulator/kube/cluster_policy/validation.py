@@ -45,6 +45,21 @@ def unenforced(policy: Object) -> list[str]:
     return [gap.text for gap in gaps if gap.entry.reason == REASON]
 
 
+def lost_restrictions(policy: Object) -> list[str]:
+    """Return the paths of the peers that are not emulated, in the rules that do not allow traffic.
+
+    In a rule that allows, such a peer only allows less.
+    """
+    return [
+        f"spec.egress[{i}].to[{j}].{name}"
+        for i, rule in enumerate(items(policy, "spec", "egress"))
+        if dig(rule, "action") not in ("Allow", "Accept")
+        for j, peer in enumerate(items(rule, "to"))
+        for name in ("nodes", "domainNames")
+        if dig(peer, name) is not None
+    ]
+
+
 def omissions(policy: Object) -> list[str]:
     """Return one line for each missing selector that only upstream's definition requires."""
     return [

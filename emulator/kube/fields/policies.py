@@ -59,7 +59,9 @@ _PODS: Final = used_by(
     namespaces=LABEL_SELECTOR,
     pods=used_by(_CONVERSION, namespaceSelector=LABEL_SELECTOR, podSelector=LABEL_SELECTOR),
 )
-_NO_TRAFFIC: Final = NotEmulated("this peer matches no traffic")
+_NO_TRAFFIC: Final = NotEmulated(
+    "this peer matches no traffic, so only a rule that allows traffic may have it", closes=True
+)
 _DESTINATIONS: Final = {**_PODS, **used_by(_CONVERSION, "networks"), "nodes": _NO_TRAFFIC}
 _NAMED_DESTINATIONS: Final = {**_DESTINATIONS, "domainNames": _NO_TRAFFIC}
 

@@ -21,10 +21,12 @@ if TYPE_CHECKING:
 
 WITHOUT_EFFECT: Final = {
     "BGPPeer": (
-        *("password", "passwordSecret", "bfdProfile", "vrf", "interface", "dynamicASN"),
+        *("bfdProfile", "vrf", "interface", "dynamicASN"),
         *("localASN", "enableGracefulRestart", "disableMP", "dualStackAddressFamily"),
     ),
 }
+# These restrict a session and are not emulated, so the speaker does not open it.
+CLOSING: Final = {"BGPPeer": ("password", "passwordSecret")}
 _READERS: Final[dict[str, Callable[[Object], object]]] = {
     "IPAddressPool": objects.read_pool,
     "L2Advertisement": objects.read_l2_advertisement,
@@ -136,6 +138,9 @@ def warnings(kind: str, obj: Object, *, has_routers: bool, has_ipv6: bool = Fals
     for field in WITHOUT_EFFECT.get(kind, ()):
         if spec.get(field):
             yield f"spec.{field} is not emulated, and has no effect"
+    for field in CLOSING.get(kind, ()):
+        if spec.get(field):
+            yield f"spec.{field} is not emulated, so no session is established with this peer"
     if kind == "BFDProfile":
         yield "BFD is not emulated for MetalLB's sessions: this BFDProfile has no effect"
     if kind == "BGPPeer" and not has_ipv6 and ":" in spec.get("peerAddress", ""):

@@ -174,9 +174,9 @@ async def test_kubectl_reports_calico_features_that_are_not_enforced(
 ) -> None:
     manifest = """
 apiVersion: crd.projectcalico.org/v1
-kind: HostEndpoint
-metadata: {name: h}
-spec: {node: a, interfaceName: eth0}
+kind: FelixConfiguration
+metadata: {name: node.a}
+spec: {bpfEnabled: true}
 """
     policy = """
 apiVersion: crd.projectcalico.org/v1
@@ -188,9 +188,9 @@ spec: {ingress: [{action: Allow, http: {methods: [GET]}}]}
         for verb in ("apply", "replace"):
             code, _, err = await world.kubectl(verb, "-f", "-", stdin=manifest)
             assert code == 0, err
-            assert "Warning: HostEndpoint h: policy is enforced only on workload endpoints" in err
-        code, _, err = await world.kubectl("label", "hostendpoint", "h", "a=b")
-        assert "Warning: HostEndpoint h" in err
+            assert "Warning: FelixConfiguration node.a: spec.bpfEnabled is not emulated" in err
+        code, _, err = await world.kubectl("label", "felixconfiguration", "node.a", "a=b")
+        assert "Warning: FelixConfiguration node.a" in err
         code, _, err = await world.kubectl("create", "-f", "-", stdin=policy)
         assert code == 1
         assert "http needs Calico's application layer policy, which is not emulated" in err
@@ -223,12 +223,12 @@ async def test_generate_name_is_applied_before_validation(tmp_path: Path, etcd: 
     async with cluster(tmp_path, etcd) as world:
         endpoint = {
             "apiVersion": "crd.projectcalico.org/v1",
-            "kind": "HostEndpoint",
+            "kind": "GlobalNetworkSet",
             "metadata": {"generateName": "made-"},
-            "spec": {"node": "kube-0", "interfaceName": "eth0"},
+            "spec": {"nets": ["192.0.2.0/24"]},
         }
         made = await world.ok("create", "-f", "-", "-o", "name", stdin=json.dumps(endpoint))
-        assert made.startswith("hostendpoint.crd.projectcalico.org/made-")
+        assert made.startswith("globalnetworkset.crd.projectcalico.org/made-")
         endpoint["metadata"] = {}
         err = await world.fails("create", "-f", "-", stdin=json.dumps(endpoint))
         assert "name or generateName is required" in err

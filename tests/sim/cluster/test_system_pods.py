@@ -168,8 +168,8 @@ async def test_flannel_follows_its_config_map(podwire_cluster: Cluster) -> None:
 
     await flannel.restart("kube-flannel-cfg", {"net-conf.json": json.dumps(usual)})
     assert await flannel.warnings() == ""
-    await use(Type="wireguard")
-    assert "wireguard in net-conf.json (traffic uses unencrypted VXLAN)" in await flannel.warnings()
+    await use(Type="ipip")
+    assert "ipip in net-conf.json (traffic uses unencrypted VXLAN)" in await flannel.warnings()
     await use(Type="vxlan", VNI=7, Port=4789, MTU=1400, GBP=True)
     link = await sh(cluster, "ip -d link show flannel.7")
     assert "mtu 1350" in link

@@ -57,20 +57,20 @@ async def test_a_note_is_given_once_and_lasts_as_long_as_its_setting(
     cluster = podwire_cluster
     network = "kube-flannel", "kube-flannel-cfg", "net-conf.json"
     corefile = "kube-system", "coredns", "Corefile"
-    await replace(cluster, *network, '"vxlan"', '"wireguard"')
+    await replace(cluster, *network, '"vxlan"', '"ipip"')
     await replace(cluster, *corefile, "cache 30 {", "bufsize 512\ncache 30 {\nserve_stale")
     await edit_pods(cluster, *FLANNEL, containers=[POLICIES])
     found = await notes(cluster)
     assert len(found) == 4
     for text in (
-        "Backend.Type: wireguard in net-conf.json (traffic uses unencrypted VXLAN)",
+        "Backend.Type: ipip in net-conf.json (traffic uses unencrypted VXLAN)",
         "kube-network-policies (NetworkPolicies are not enforced",
         "the plugin bufsize in the Corefile",
         "serve_stale of cache in the Corefile (expired entries are never served)",
     ):
         assert any(text in each for each in found), text
 
-    await replace(cluster, *network, '"wireguard"', '"vxlan"')
+    await replace(cluster, *network, '"ipip"', '"vxlan"')
     await replace(cluster, *corefile, "bufsize 512\ncache 30 {\nserve_stale", "cache 30 {")
     await edit_pods(cluster, *FLANNEL, containers=[{"name": POLICIES["name"], "$patch": "delete"}])
     assert await notes(cluster) == []
@@ -104,8 +104,8 @@ async def test_containers_whose_work_the_cluster_does_draw_no_warning(
 
     await cluster.apply(controllers("policy"))
     await cluster.wait("pod/policy")
-    env = [{"name": "FELIX_WIREGUARDENABLED", "value": "true"}]
+    env = [{"name": "FELIX_BPFENABLED", "value": "true"}]
     await edit_pods(cluster, "kube-system", "calico-node", containers=[main | {"env": env}])
     (note,) = await notes(cluster)
-    assert "FELIX_WIREGUARDENABLED=true (traffic between nodes is unencrypted)" in note
+    assert "FELIX_BPFENABLED=true (felix programs iptables)" in note
     assert any("ENABLED_CONTROLLERS=policy" in each for each in await warnings(cluster))

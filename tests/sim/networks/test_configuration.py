@@ -93,9 +93,9 @@ def test_calico() -> None:
             assert "asNumber: 65001" in await annotate("65001")
             assert "asNumber" not in await annotate(None)
             assert "asNumber" not in await annotate("many")
-            patch = json.dumps({"spec": {"wireguardEnabled": True}})
+            patch = json.dumps({"spec": {"bpfEnabled": True}})
             output = await run(f"calicoctl patch felixconfiguration default -p '{patch}'")
-            assert "WARNING: FelixConfiguration default: spec.wireguardEnabled is not" in output
+            assert "WARNING: FelixConfiguration default: spec.bpfEnabled is not" in output
             await cluster.apply(MANIFEST)
             found = await warnings(cluster)
             assert sorted(found) == ["default", "node-0", "slow", "web"]

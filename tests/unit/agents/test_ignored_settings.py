@@ -211,12 +211,12 @@ def test_an_unknown_field_is_reported_even_if_it_is_empty() -> None:
 
 
 def test_an_unsupported_backend_is_one_note_that_keeps_its_key_secret() -> None:
-    backend = {"Type": "wireguard", "PSK": "secret"}
+    backend = {"Type": "ipip", "PSK": "secret"}
     sample = edited("flannel", "data", "net-conf.json", "Backend", to=backend)
     sample["flags"]["etcd-password"] = "secret"
     assert notes("flannel", sample) == [
         "the flag --etcd-password (flanneld keeps its leases in the cluster's etcd)",
-        "Backend.Type: wireguard in net-conf.json (traffic uses unencrypted VXLAN)",
+        "Backend.Type: ipip in net-conf.json (traffic uses unencrypted VXLAN)",
     ]
 
 

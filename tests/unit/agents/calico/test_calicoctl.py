@@ -468,7 +468,6 @@ async def test_rules_that_cannot_be_matched_on_packets_are_rejected(
 @pytest.mark.parametrize(
     ("kind", "spec", "said"),
     [
-        ("HostEndpoint", {"node": "a", "interfaceName": "eth0"}, "not on host endpoints"),
         (
             "GlobalNetworkPolicy",
             {"preDNAT": True, "applyOnForward": True},
