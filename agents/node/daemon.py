@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.boot import boot, login_of, prepare_disk, root_shell
 from podwire.agents.node.boot_script import BOOT_SCRIPT, BootScript
+from podwire.agents.node.boundary.etcd_guard import EtcdGuard
 from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.control.handlers import Handlers
 from podwire.agents.node.laptop import laptop_commands
@@ -53,7 +54,10 @@ class Node:
         )
         commands = NodeCommands(self.shell, config.era.tools)
         self._ssh = SshServer(commands, config.kubelet_token, env.log, login_of(config).user)
-        handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)
+        self._etcd_guard = EtcdGuard(config, self.kernel, self.services.processes, platform.control)
+        handlers = Handlers(
+            config, env, self.kernel, self.uplink, self.services, self._etcd_guard, self.crash
+        )
         self._control = handlers.server(commands)
         if "packets" in config.shows:
             from podwire.agents.node.terminal.packet_log import PacketLog
@@ -66,7 +70,7 @@ class Node:
         script: asyncio.Task[None] | None = None
         try:
             self.services.faults.boot()
-            await uplink.start()
+            await uplink.start(self._etcd_guard)
             prepare_disk(config, self.env.log)
             config.control_socket.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             await self._control.listen(str(config.control_socket), self.platform.control)
@@ -83,6 +87,7 @@ class Node:
             self.services.close()
             await self._control.close()
             await self._ssh.close()
+            self._etcd_guard.close()
             await uplink.close()
 
     async def until_connected(self) -> None:

@@ -22,6 +22,7 @@ from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.topology import MANAGEMENT_NIC
 
 if TYPE_CHECKING:
+    from podwire.agents.node.boundary.etcd_guard import EtcdGuard
     from podwire.agents.node.platform import Platform
     from podwire.agents.node_base.underlay_map import OnChange
     from podwire.agents.pod_network.node_config import NodeConfig
@@ -122,14 +123,14 @@ class Uplink:
         self.links.on_change.append(impairments.update)
         return switchboard
 
-    async def start(self) -> None:
+    async def start(self, etcd_guard: EtcdGuard) -> None:
         """Start the link transport, boundary stack and published ports; raise UsageError."""
         config = self._config
         try:
             await self.transport.start()
         except OSError as error:
             raise bind_error(error, config.host, config.vxlan_port, config.carrier_port) from None
-        await self.boundary.start(self.network)
+        await self.boundary.start(self.network, etcd_guard)
         await self.node_ports.publish(config.published)
         if config.pod_network.discovers_nodes and config.find_nodes is None:
             # The network's daemons discover only each other.

@@ -30,6 +30,8 @@ class Owner:
 
 
 CURRENT_OWNER: Final[ContextVar[Owner | None]] = ContextVar("owner", default=None)
+# Stands for the node's daemons while they connect to the API server or to etcd.
+SERVER_CLIENT: Final = Owner("", 0, None)
 
 
 def is_in_probe() -> bool:

@@ -63,7 +63,9 @@ class HostPorts:
             wanted[each.version].add((each.protocol.lower(), each.port))
         wanted[self._pod_version].update(self._of_pods)
         wanted[4].update(self._of_network)
-        self._sockets.set_ports(wanted[4] | wanted[6], ipv6_only=wanted[6] - wanted[4])
+        self._sockets.set_ports(
+            wanted[4] | wanted[6], ipv6_only=wanted[6] - wanted[4], of_network=self._of_network
+        )
 
     def external_services(self) -> list[dict[str, Any]]:
         """The Services at external addresses, with the port of the host that leads there."""

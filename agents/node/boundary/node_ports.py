@@ -71,6 +71,7 @@ class NodePorts:
         self._early = early
         self._guard = guard or PeerUidCheck(log)
         self._is_node = is_node
+        self._of_network: frozenset[tuple[str, int]] = frozenset()
         self._boundary = boundary
         self._node_ip = node_ip
         self._node_ip6 = node_ip6
@@ -93,12 +94,17 @@ class NodePorts:
         self.on_applied: Callable[[list[tuple[str, int]]], None] | None = None
 
     def set_ports(
-        self, ports: Iterable[tuple[str, int]], ipv6_only: Iterable[tuple[str, int]] = ()
+        self,
+        ports: Iterable[tuple[str, int]],
+        ipv6_only: Iterable[tuple[str, int]] = (),
+        of_network: Iterable[tuple[str, int]] = (),
     ) -> None:
         """Set the wanted (protocol "tcp" or "udp", port) pairs; takes effect in ``run``.
 
         New clients of ``ipv6_only`` ports, also of published ones, are relayed to ``node_ip6``.
+        Those ``of_network`` control the pod network, so they are guarded at every address.
         """
+        self._of_network = frozenset(of_network)
         self._ipv6_only = frozenset(ipv6_only)
         self._wanted = tuple(sorted(set(ports)))
         self._settled.clear()
@@ -182,13 +188,15 @@ class NodePorts:
     async def _open(self, protocol: str, port: int, host: str, real_port: int) -> Listener:
         """Let clients of a real address reach a port of the node."""
         loop = self._boundary.loop
+        is_control = (protocol, port) in self._of_network
+        guard = self._guard if is_control else self._guard.for_applications(host)
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
                 return await self._serve(port, opened)
-            return await self._serve(port, self._guard.listen(host, real_port, PORT_NAME))
+            return await self._serve(port, guard.listen(host, real_port, PORT_NAME))
         if protocol == "udp":
-            senders = self._guard.senders(host, real_port, PORT_NAME, self._is_node)
+            senders = guard.senders(host, real_port, PORT_NAME, self._is_node)
             transport, _ = await loop.create_datagram_endpoint(
                 lambda: _UdpPort(self._boundary, lambda: self._target(protocol, port), senders),
                 local_addr=(host, real_port),

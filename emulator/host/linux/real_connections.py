@@ -13,18 +13,22 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.linux.leftovers import programs_in
-from podwire.emulator.host.sockets.socket_tables import read_tables
+from podwire.emulator.host.linux.usage import with_descendants
+from podwire.emulator.host.sockets.socket_tables import read_tables, sockets_of
 from podwire.emulator.net.addr import unpack_ip
 from podwire.emulator.net.wire.tcp import RST, SYN
 from podwire.emulator.net.wire.tcp_segment import Segment, emit_packet
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.emulator.host.linux.host_link import HostLink
 
 # The local address and port, and the remote ones.
 Key = tuple[int, int, int, int]
 
 _ESTABLISHED: Final = 1
+_SYN_SENT: Final = 2
 _UNCONNECTED: Final = 7
 _LISTEN: Final = 10
 # The kernel answers immediately, unless the socket is gone or it has just sent a challenge ACK.
@@ -46,6 +50,16 @@ def listening(network: int, protocol: str = "tcp") -> list[tuple[int, int]]:
 def has_server(network: int, port: int, protocol: str) -> bool:
     """Return whether a program listens on a port of "tcp" or "udp"."""
     return any(local_port == port for _, local_port in listening(network, protocol))
+
+
+def is_connection_of(pids: Iterable[int], local: tuple[int, int], remote_port: int) -> bool:
+    """Return whether these processes or their descendants have a TCP connection."""
+    for pid in with_descendants(pids):
+        with contextlib.suppress(OSError):  # it has exited
+            connected = (each for each in sockets_of(pid, "tcp") if each.state != _SYN_SENT)
+            if (local, remote_port) in ((_end(*each.local), each.remote[1]) for each in connected):
+                return True
+    return False
 
 
 def _sockets(network: int, state: int, protocol: str = "tcp") -> list[Key]:

@@ -1,7 +1,8 @@
 """The peer UID check: keeps the host's other users away from servers without credentials.
 
 ``PeerUidCheck.listen`` returns a listening socket for asyncio and aiohttp (``sock=``); ``senders``
-checks a UDP socket.  Only loopback addresses are checked: the owner of a remote socket is unknown.
+checks a UDP socket.  The owner of a socket on another host is unknown, so such a client is checked
+by its address, if PODWIRE_PEERS lists the cluster's.  For a container, its host is another host.
 """
 
 from __future__ import annotations
@@ -21,13 +22,16 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.host.sockets.core.peer_uid import (
     MAX_REPORTED,
+    PEERS_VARIABLE,
     ROOT,
     PeerAdmission,
     Reports,
     Sources,
     authorize_connection,
+    authorize_remote,
     authorize_sender,
     authorize_server,
+    parse_peers,
 )
 from podwire.emulator.net.wire.sock_diag import TCP, UDP, emit_query, parse_reply
 
@@ -35,8 +39,8 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.core.rejection import Rejection
     from podwire.emulator.host.sockets.listener import UnixListener
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
 
     Address = tuple[str, int]
@@ -111,6 +115,19 @@ def is_loopback(host: str) -> bool:
     return host.startswith("127.") or host == "::1"
 
 
+def is_local(host: str) -> bool:
+    """True if the address is one of this network namespace, or if that cannot be determined."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+            # With net.ipv4.ip_nonlocal_bind, only this fails.  It sends nothing.
+            probe.connect(probe.getsockname())
+    except OSError as error:
+        return error.errno not in (errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EINVAL)
+    return True
+
+
 class PeerUidCheck:
     """Lets only the user of this process and root in, unless it ``is_open``.
 
@@ -129,6 +146,7 @@ class PeerUidCheck:
         self._option = option
         self._owners = SocketOwners()
         self._is_checked = False
+        self._peers: tuple[Prefix, ...] | None = None
         self._reports = Reports()
         self._rejected: set[asyncio.Task[Any]] = set()
 
@@ -148,7 +166,7 @@ class PeerUidCheck:
         Raises OSError.
         """
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        is_protected = is_loopback(host) and self._is_supported()
+        is_protected = self._is_supported()
         found = GuardedSocket(family, socket.SOCK_STREAM)
         try:
             found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -181,6 +199,14 @@ class PeerUidCheck:
         """Return the guard for servers that every user may connect to."""
         return FOR_ALL
 
+    def for_applications(self, host: str) -> PeerUidCheck:
+        """Return the guard for the ports of Services and pods at an address.
+
+        Outside loopback, they are meant to be published, and a container engine's proxy connects
+        from the host or as another user.
+        """
+        return self if is_loopback(host) else self.for_all()
+
     def senders(
         self, host: str, port: int, what: str, is_node: Callable[[str], bool] = lambda host: False
     ) -> Senders | None:
@@ -188,7 +214,7 @@ class PeerUidCheck:
 
         ``is_node`` identifies the addresses of the cluster's nodes (``authorize_sender``).
         """
-        if not is_loopback(host) or not self._is_supported():
+        if not self._is_supported():
             return None
         return Senders(self, (host, port), what, is_node)
 
@@ -198,6 +224,7 @@ class PeerUidCheck:
         On Linux, that is only logged, so that clusters still start in sandboxes without /proc/net.
         """
         if not self.is_open and not self._is_checked:
+            self._peers = parse_peers(os.environ.get(PEERS_VARIABLE, ""))
             self._is_checked = True
             try:
                 self._owners.check()
@@ -222,6 +249,12 @@ class PeerUidCheck:
         near = endpoint(client)
         record = self._find(TCP, near, server)
         return authorize_connection(record, near, server, os.geteuid(), self._owners.reports_closed)
+
+    def authorize_remote(self, client: str, server: str) -> PeerAdmission | None:
+        """Decide on a client by its address; None if it is local, so that its owner decides."""
+        if is_loopback(server) or is_local(client):
+            return None
+        return authorize_remote(client, self._peers)
 
     def authorize_server(self, host: str, port: int) -> PeerAdmission:
         """Decide on a server at an address that is to be ours."""
@@ -274,11 +307,8 @@ class PeerUidCheck:
         if len(self._rejected) >= MAX_REJECTED:
             connection.close()
             return
-        # Most processes never reject a client, and so do not need the code.
-        from podwire.emulator.host.sockets.core.rejection import Rejection
-
         task = asyncio.get_running_loop().create_task(
-            _explain(connection, Rejection(text), tls), name="guard.refuse"
+            _explain(connection, text, tls), name="guard.refuse"
         )
         self._rejected.add(task)
         task.add_done_callback(self._rejected.discard)
@@ -309,7 +339,9 @@ class GuardedSocket(socket.socket):
         guard = self._guard
         if guard is None or self._knows_users():
             return connection, address
-        verdict = guard.authorize(address, endpoint(self._name))
+        verdict = guard.authorize_remote(address[0], self._name[0]) or guard.authorize(
+            address, endpoint(connection.getsockname())
+        )
         if verdict.admitted:
             return connection, address
         host, port = self._name[:2]
@@ -325,6 +357,7 @@ class Senders:
         self, guard: PeerUidCheck, server: Address, what: str, is_node: Callable[[str], bool]
     ) -> None:
         self._guard = guard
+        self._host = server[0]
         self._server = endpoint(server)
         self._what = f"{what} at {server[0]}:{server[1]}"
         self._is_node = is_node
@@ -336,9 +369,10 @@ class Senders:
         now = time.monotonic()
         admitted = self._sources.find(source, now=now)
         if admitted is None:
-            verdict = self._guard.authorize_source(
-                source, self._server, is_node=self._is_node(source[0])
-            )
+            verdict = self._guard.authorize_remote(source[0], self._host)
+            if verdict is None:
+                is_node = self._is_node(source[0])
+                verdict = self._guard.authorize_source(source, self._server, is_node=is_node)
             admitted = verdict.admitted
             self._sources.remember(source, admitted, now=now)
             if not admitted:
@@ -347,11 +381,14 @@ class Senders:
         return admitted
 
 
-class _Rejected(asyncio.Protocol):
+class RejectedConnection(asyncio.Protocol):
     """A connection that only gets the reason."""
 
-    def __init__(self, rejection: Rejection) -> None:
-        self._rejection = rejection
+    def __init__(self, text: str) -> None:
+        # Most processes never reject a client, and so do not need the code.
+        from podwire.emulator.host.sockets.core.rejection import Rejection
+
+        self._rejection = Rejection(text)
         self._transport: asyncio.Transport | None = None
         self._has_responded = False
         self.ended = asyncio.get_running_loop().create_future()
@@ -378,15 +415,13 @@ class _Rejected(asyncio.Protocol):
             self.ended.set_result(None)
 
 
-async def _explain(
-    connection: socket.socket, rejection: Rejection, tls: ssl.SSLContext | None
-) -> None:
+async def _explain(connection: socket.socket, text: str, tls: ssl.SSLContext | None) -> None:
     transport: asyncio.BaseTransport | None = None
     try:
         async with asyncio.timeout(REJECTED_S):
             connection.setblocking(False)
             transport, protocol = await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: _Rejected(rejection), connection, ssl=tls
+                lambda: RejectedConnection(text), connection, ssl=tls
             )
             await protocol.ended
     except OSError:

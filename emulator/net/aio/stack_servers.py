@@ -6,7 +6,7 @@ import contextlib
 import weakref
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from podwire.emulator.base.owner import CURRENT_OWNER
+from podwire.emulator.base.owner import CURRENT_OWNER, SERVER_CLIENT
 
 if TYPE_CHECKING:
     import asyncio
@@ -89,14 +89,13 @@ class ServerNetwork:
         if server is not None and self._is_emulated(server.ip):
             # The socket is a daemon's, even if a container's task has caused the request.
             caller = CURRENT_OWNER.get()
-            CURRENT_OWNER.set(None)
+            CURRENT_OWNER.set(SERVER_CLIENT)
             try:
                 return await self._network.create_connection(
                     factory, server.ip, server.port, ssl=ssl, server_hostname=server_hostname
                 )
             finally:
-                if caller is not None:
-                    CURRENT_OWNER.set(caller)
+                CURRENT_OWNER.set(caller)
         if server is not None and server.socket:
             # It is not there while the server starts again: then its port lets clients wait.
             with contextlib.suppress(OSError):

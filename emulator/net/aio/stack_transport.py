@@ -41,6 +41,8 @@ if TYPE_CHECKING:
     Bytes = bytes | bytearray | memoryview
 
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
+# For ``get_extra_info``: a connection's own initial sequence number, and its peer's.
+INITIAL_SEQUENCE: Final = "initial_sequence"
 _format_ip: Final = functools.lru_cache(maxsize=64)(format_ip)
 _parse_address: Final = functools.lru_cache(maxsize=64)(parse_address)
 _NO_PROTOCOL: Final = asyncio.Protocol()
@@ -190,6 +192,8 @@ class StackTransport(asyncio.Transport):
             return address_of(end, connection.version, scope_id)
         if name == keepalive.EXTRA_INFO:
             return self.keep_alive
+        if name == INITIAL_SEQUENCE:
+            return self._connection.initial_sequence()
         return super().get_extra_info(name, default)
 
     def start(self) -> None:

@@ -61,7 +61,10 @@ class JoinedPrograms:
         kernel: Kernel,
         kubelet: Callable[[], Kubelet | None],
         host_namespaces: HostNamespaces,
+        node_joiners: list[int],
     ) -> None:
+        """``node_joiners`` gets the PIDs of the processes that have joined the node itself."""
+        self._node_joiners = node_joiners
         self._config = config
         self._kernel = kernel
         self._kubelet = kubelet
@@ -108,10 +111,16 @@ class JoinedPrograms:
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
         serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
         gone = frame({"gone": f"pod {pod}" if pod else self._config.name})
-        with _joined(worker, writer):
+        with _joined(self._joiners_of(pod, worker), writer):
             is_gone = await _is_gone_first(host_ns, serving, lambda: writer.write(gone))
         if not is_gone and pod and call.param("owns", bool, False) and kubelet is not None:
             await kubelet.delete_pod(*pod.split("/", 1))
+
+    def _joiners_of(self, pod: str, worker: PodWorker | None) -> list[int] | None:
+        """Return the list that tells a program from the others in the node's network, if any."""
+        if not pod:
+            return self._node_joiners
+        return worker.joiners if worker is not None and worker.pod.host_network else None
 
     @staticmethod
     def _send(
@@ -158,19 +167,19 @@ class JoinedPrograms:
 
 
 @contextlib.contextmanager
-def _joined(worker: PodWorker | None, writer: asyncio.StreamWriter) -> Generator[None]:
-    """Let the faults of a pod with hostNetwork tell its programs from the node's others."""
-    if worker is None or not worker.pod.host_network:
+def _joined(joiners: list[int] | None, writer: asyncio.StreamWriter) -> Generator[None]:
+    """Keep the client's PID in ``joiners``, for a pod's faults and for the guard of etcd."""
+    if joiners is None:
         yield
         return
     peer = writer.get_extra_info("socket")
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
     pid = CREDENTIALS.unpack(credentials)[0]
-    worker.joiners.append(pid)
+    joiners.append(pid)
     try:
         yield
     finally:
-        worker.joiners.remove(pid)
+        joiners.remove(pid)
 
 
 async def _is_gone_first(

@@ -1,19 +1,23 @@
 """Decides whose connections and datagrams a server without credentials accepts.
 
 All users of a shared host can reach its loopback addresses.  The host reports the owner of the
-peer socket, so only the server's owner and root are admitted.
+peer socket, so only the server's owner and root are admitted.  The users of a container's host
+reach its address too, and only their source address tells them from the cluster's containers.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.wire.sock_diag import LISTEN
 
 if TYPE_CHECKING:
     from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
 
 ROOT: Final = 0
+PEERS_VARIABLE: Final = "PODWIRE_PEERS"
 # Only root binds ports below net.ipv4.ip_unprivileged_port_start.  A kernel's vxlan device has no
 # socket at the ports it sends from: its ``srcport`` must be in this range.
 FIRST_OPEN_PORT: Final = 1024
@@ -37,8 +41,26 @@ class PeerAdmission(NamedTuple):
 
     admitted: bool
     uid: int | None = None
-    # Why a user's own socket is rejected.
+    # Why a user's own socket, or a client on another host, is rejected.
     reason: str = ""
+
+
+def parse_peers(text: str) -> tuple[Prefix, ...] | None:
+    """Parse the addresses and prefixes of PODWIRE_PEERS; None if it is empty."""
+    try:
+        return tuple(map(Prefix.parse_any, text.replace(",", " ").split())) or None
+    except UsageError as error:
+        raise UsageError(
+            f"{PEERS_VARIABLE}: {error}; list IP addresses or prefixes, separated by commas"
+        ) from None
+
+
+def authorize_remote(address: str, peers: tuple[Prefix, ...] | None) -> PeerAdmission:
+    """Decide on a client on another host; without ``peers``, all are admitted."""
+    ip = parse_address(address.partition("%")[0])
+    if peers is None or any(ip in prefix for prefix in peers):
+        return PeerAdmission(True)
+    return PeerAdmission(False, None, f"{PEERS_VARIABLE} does not list its address {address}")
 
 
 def owner_of(record: SocketRecord | None, *, reports_closed: bool) -> int | None:

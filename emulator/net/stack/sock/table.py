@@ -10,7 +10,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base import linux
-from podwire.emulator.base.owner import CURRENT_OWNER, is_in_probe
+from podwire.emulator.base.owner import CURRENT_OWNER, SERVER_CLIENT, is_in_probe
 from podwire.emulator.net.addr import IP_MAX, V6, any_address, ip_version, mapped, needs_scope
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import family_of
@@ -470,7 +470,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             return sock is not None and sock.owner is not None
         key = (src, sport, dst, dport)
         sockets = (self._connections.get(key), self._listener_of(key)) if proto == tcp.PROTO else ()
-        return any(each is not None and each.owner is not None for each in sockets)
+        return any(each is not None and each.owner not in (None, SERVER_CLIENT) for each in sockets)
 
     def is_of_probe(self, proto: int, src: int, dst: int, sport: int, dport: int) -> bool | None:
         """Return whether a client's socket is an exec probe's, or None if there is no socket."""

@@ -21,7 +21,6 @@ class Receiver:
         "_newest",
         "_out_of_order",
         "_out_of_order_chunks",
-        "_start",
         "acked",
         "advertised",
         "eof",
@@ -31,12 +30,13 @@ class Receiver:
         "next",
         "queued",
         "scale",
+        "start",
         "unacked",
     )
 
     def __init__(self, start: int, mss: int, limit: int) -> None:
         """``start`` is the first payload byte's number (IRS + 1), ``limit`` the buffer's size."""
-        self.next = self._start = start
+        self.next = self.start = start
         self.acked = start  # RCV.NXT as last sent to the peer
         self.advertised = start  # the right edge of the window as last sent to the peer
         self.limit = limit
@@ -119,7 +119,7 @@ class Receiver:
         that the peer's congestion window cannot have reached yet is withdrawn.
         """
         self.limit, self._is_fixed = limit, True
-        reachable = INITIAL_WINDOW_SEGMENTS * self.mss + self.next - self._start
+        reachable = INITIAL_WINDOW_SEGMENTS * self.mss + self.next - self.start
         self.advertised = min(self.advertised, self.next + max(limit, reachable))
 
     def grow(self, now: float, rtt_s: float, maximum: int) -> None:

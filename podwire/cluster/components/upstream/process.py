@@ -19,7 +19,6 @@ from podwire.cluster.components.upstream.launcher import Launcher
 from podwire.cluster.state.credentials import Credentials
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import listen_tcp
-from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 
 if TYPE_CHECKING:
     import socket
@@ -39,7 +38,10 @@ async def run(plan: ClusterPlan, child: Child, env: RoleEnv) -> None:
         plan.etcd_endpoints, plan.spec.etcd_access, holder, env, is_embedded=plan.embedded_etcd
     )
     async with locked as access, asyncio.TaskGroup() as group:
-        listeners = Listeners(tokens=_listen(plan.api_host), extensions=_listen(plan.api_host))
+        listeners = Listeners(
+            tokens=_listen(plan.api_host, "the token webhook", env),
+            extensions=_listen(plan.api_host, "the extension server", env),
+        )
         launcher = Launcher(plan, write_files(plan, credentials, listeners), child, env.log, group)
         await launcher.start_apiserver()
 
@@ -49,8 +51,8 @@ async def run(plan: ClusterPlan, child: Child, env: RoleEnv) -> None:
         await assembly.run(plan, config, listeners, launcher, child.advanced, env)
 
 
-def _listen(host: str) -> socket.socket:
+def _listen(host: str, what: str, env: RoleEnv) -> socket.socket:
     try:
-        return listen_tcp(host, 0, guard=FOR_ALL)
+        return listen_tcp(host, 0, guard=env.guard, what=what)
     except OSError as error:
         raise UsageError(f"cannot listen on {host}: {error.strerror}") from None

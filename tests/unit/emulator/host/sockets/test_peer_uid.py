@@ -22,7 +22,9 @@ from podwire.emulator.host.sockets.core.peer_uid import (
     Reports,
     Sources,
     authorize_connection,
+    authorize_remote,
     authorize_sender,
+    parse_peers,
 )
 from podwire.emulator.host.sockets.core.rejection import MAX_REQUEST, Rejection
 from podwire.emulator.host.sockets.listener import listen_tcp
@@ -308,7 +310,38 @@ async def test_a_client_leaves_a_server_that_is_not_ours(guard: PeerUidCheck, mo
         await until(lambda: len(lost) == 2)
 
 
-def test_addresses_beyond_loopback_are_not_guarded() -> None:
-    assert PeerUidCheck().senders("10.0.0.1", 1, "VXLAN") is None
+@pytest.mark.parametrize(
+    ("peers", "address", "admitted"),
+    [
+        ("", "192.0.2.1", True),
+        ("192.0.2.5, 192.0.2.128/25", "192.0.2.1", False),
+        ("192.0.2.5, 192.0.2.128/25", "192.0.2.5", True),
+        ("192.0.2.5, 192.0.2.128/25", "192.0.2.200", True),
+        ("0.0.0.0/0", "2001:db8::1", False),
+        ("fe80::/64", "fe80::1%eth0", True),
+    ],
+)
+def test_other_hosts_are_admitted_by_their_address(peers, address, admitted) -> None:
+    assert authorize_remote(address, parse_peers(peers)).admitted is admitted
+
+
+def test_invalid_peers_are_reported_before_a_port_opens(guard: PeerUidCheck, monkeypatch) -> None:
+    monkeypatch.setenv("PODWIRE_PEERS", "10.0.0.1,kube-0")
+    for _ in range(2):
+        with pytest.raises(UsageError, match=r"PODWIRE_PEERS: .*kube-0"):
+            guard.listen(HOST, 0, "etcd")
+
+
+def test_a_local_sender_is_checked_by_its_owner_at_any_address(
+    guard: PeerUidCheck, monkeypatch
+) -> None:
+    monkeypatch.setenv("PODWIRE_PEERS", "127.0.0.0/8")
+    senders = guard.senders("192.0.2.9", 4789, "VXLAN")
+    assert senders is not None
+    monkeypatch.setattr(guard, "_owners", Other())
+    assert not senders.admits((HOST, 40000))
+
+
+def test_loopback_has_addresses_of_both_families() -> None:
     assert shell.is_loopback("::1")
     assert not shell.is_loopback("::")
