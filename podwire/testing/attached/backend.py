@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.rbac.core import permissive
 from podwire.cluster.client.faults import injector_of
 from podwire.cluster.client.status import (
     check_api_server,
@@ -42,7 +43,7 @@ from podwire.emulator.kube.changes.run_client import read_records
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.listing import list_everything
 from podwire.emulator.kube.client.meta import uid_of
-from podwire.emulator.kube.client.resource import SERVICES
+from podwire.emulator.kube.client.resource import CLUSTERROLEBINDINGS, SERVICES
 from podwire.emulator.kube.client.rest import PATCH_TYPES, RestClient
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.topology import Topology
@@ -139,6 +140,7 @@ class Attached(RealTime):
             self._report(outcome)
             status = await fetch_status(self._name)
             self.has_dns = await self._finds_dns(status)
+            self.is_permissive = await self._finds_permissive_binding(status)
             self._own, self._initial = Ledger.begin(self._ledgers), status
         self.run_id = self._own.run
         self._detached: Future[None] = Future()
@@ -152,6 +154,14 @@ class Attached(RealTime):
                 services = (await client.list(SERVICES, "kube-system")).items
                 return "kube-dns" in map(name_of, services)
         return True
+
+    async def _finds_permissive_binding(self, status: ClusterStatus) -> bool:
+        with contextlib.suppress(PodwireError, OSError):
+            check_api_server(status)
+            async with asyncio.timeout(API_TIMEOUT_S), RestClient(self._config) as client:
+                await client.get(CLUSTERROLEBINDINGS, "", permissive.NAME)
+                return True
+        return False
 
     async def stop(self) -> None:
         """See ``Machines``.  The cleanup also completes if the caller is cancelled."""

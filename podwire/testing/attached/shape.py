@@ -37,6 +37,7 @@ def mismatches(
     started_with: ClusterOptions | None,
     *,
     is_mapping: bool = False,
+    is_permissive: bool = False,
 ) -> list[str]:
     """Return why a cluster does not satisfy each argument; ``text`` stands for ``file``.
 
@@ -55,6 +56,8 @@ def mismatches(
     }
     spec = None if started_with is None else read_spec(started_with)
     if spec is not None:
+        if is_permissive:  # as a cluster that an earlier release has stored can be
+            spec = dataclasses.replace(spec, rbac=False)
         actual |= {"rbac": spec.rbac, "system_pods": spec.system_pods}
         actual["install_network"] = spec.installs_network
     if started_with is not None and isinstance(started_with.network, networks.NetworkFile):

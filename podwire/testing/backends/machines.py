@@ -63,6 +63,8 @@ class Machines(ABC):
     # Only for an attached cluster, which has other users: this one's ID, and whether it found DNS.
     run_id = ""
     has_dns: bool | None = None
+    # An attached cluster has the binding that lets everyone do everything, whatever its settings.
+    is_permissive = False
     # What the test passed as ``network``.  Unlike the name in the status, it can load a file.
     network_argument: str | None = None
 

@@ -160,4 +160,11 @@ def _mismatches(cluster: Cluster, arguments: Mapping[str, Any]) -> list[str]:
     status = cluster._machines.initial_status
     record = read_record(Path(status["directory"])) if status["supervisor"] else None
     started_with = record.request if record else None
-    return mismatches(wanted, status, cluster.has_dns, started_with, is_mapping=file.path is None)
+    return mismatches(
+        wanted,
+        status,
+        cluster.has_dns,
+        started_with,
+        is_mapping=file.path is None,
+        is_permissive=cluster._machines.is_permissive,
+    )

@@ -55,6 +55,7 @@ async def sections(
     scale = journal.timescale(start)
     parts: dict[str, Callable[[], Iterable[str]]] = {
         "causes": lambda: _causes(seen, scale),
+        "denied API requests": lambda: _denials(now),
         "pods that are not ready": lambda: _pods(seen),
         "faults": lambda: _first(now.faults),
         "dropped packets": lambda: dropped(seen, scale),
@@ -86,6 +87,15 @@ def _escaped(lines: Iterable[str]) -> str:
 def _first(lines: list[str]) -> list[str]:
     more = len(lines) - MAX_LINES
     return [*lines[:MAX_LINES], f"({more} more omitted)"] if more > 0 else lines
+
+
+def _denials(seen: Observation) -> Iterator[str]:
+    for denial in seen.denials[-MAX_CAUSES:]:
+        yield f"403 Forbidden: {denial.message}"
+        yield f"{_REMEDY}add this rule to a role of that user, for example with"
+        yield from (" " * len(_REMEDY) + command for command in denial.commands)
+    if (more := len(seen.denials) - MAX_CAUSES) > 0:
+        yield f"({more} earlier ones omitted)"
 
 
 def _causes(observations: list[Observation], scale: Timescale) -> Iterator[str]:

@@ -18,6 +18,7 @@ from podwire.diagnosis.core.stuck_pods import grouped, stuck_pod_notes
 from podwire.diagnosis.gather import gather
 from podwire.diagnosis.lasting_findings import look, settled_findings
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.client.denials import Denial, recent_denials
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
 from podwire.emulator.net.faults import LinkFault
@@ -57,6 +58,8 @@ class Observation:
     logs: dict[str, dict[str, str]] = field(default_factory=dict)
     # The recent changes of objects, by kind, the oldest first.
     changes: dict[str, list[WatchEvent]] = field(default_factory=dict)
+    # The requests that RBAC has denied since the test began.
+    denials: list[Denial] = field(default_factory=list)
     gaps: list[str] = field(default_factory=list)
 
     @contextlib.asynccontextmanager
@@ -91,6 +94,7 @@ async def observe(machines: Machines, journal: Journal, occasion: str = "") -> O
         if not occasion and not status["controlplane"].get("fault"):
             kinds = (PODS, SERVICES, NETWORKPOLICIES)
             steps += [_changes(seen, api, each, journal.revision) for each in kinds]
+            steps.append(_denials(seen, api, journal.started_at))
         await asyncio.gather(*steps)
     return seen
 
@@ -135,6 +139,11 @@ async def _faults(
             count = counts.get(each) if isinstance(each, LinkFault) else None
             matched = f"; it {describe_count(count, is_active=True)}" if count else ""
             seen.faults.append(f"{each}{matched}")
+
+
+async def _denials(seen: Observation, api: RestClient, since: float) -> None:
+    async with seen.reading("the denied requests"):
+        seen.denials = [each for each in await recent_denials(api) if each.time >= since]
 
 
 async def _drops(seen: Observation, machines: Machines, name: str, address: str) -> None:

@@ -127,6 +127,7 @@ def test_other_changes_are_validated_and_go_through_policies(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.expected_denial("system:node:far")
 def test_with_rbac_each_needs_the_right_to_patch(tmp_path: Path) -> None:
     group = "rbac.authorization.k8s.io"
 

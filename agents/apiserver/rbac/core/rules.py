@@ -32,7 +32,7 @@ class Rule(NamedTuple):
     @classmethod
     def of(cls, obj: Object) -> Rule:
         """The rule of an API object."""
-        return cls(*(tuple(map(str, items(obj, field))) for field in _FIELDS))
+        return cls._make([tuple(obj.get(field) or ()) for field in _FIELDS])
 
     def to_object(self) -> Object:
         """The same as an API object; empty lists are left out."""
