@@ -1,21 +1,20 @@
 """Parses an edge list, as people type it and as networkx, Gephi and spreadsheets save it.
 
-Each line has the two ends of a two-way link, and optionally a weight, which is the link's cost.
-Blanks, tabs, commas or semicolons separate them.  A header such as ``Source,Target`` selects the
-columns by name, and text above it is skipped.  As in GML, parallel edges are one link.  Other
-columns and attributes have no effect; see ``unused_measurements.py``.
+Each row (``edge_rows.py``) has the two ends of a two-way link, and optionally a weight, which is
+the link's cost.  A header such as ``Source,Target`` selects the columns by name, and text above it
+is skipped.  As in GML, parallel edges are one link.  Other columns and attributes have no effect;
+see ``unused_measurements.py``.
 """
 
 from __future__ import annotations
 
-import csv
 import re
 import unicodedata
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.graphs.file_format import MAX_LINES
+from podwire.emulator.net.graphs.edge_rows import SOURCES, TARGETS, Row, is_header, read_rows
 from podwire.emulator.net.graphs.graph import (
     DEFAULT_COST,
     MAX_COST,
@@ -27,23 +26,17 @@ from podwire.emulator.net.graphs.node_names import node_names
 from podwire.emulator.net.graphs.unused_measurements import describe_unused
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Container, Iterator, Sequence
 
     from podwire.emulator.net.graphs.graph import Pair
 
-# Room for two labels and a dozen attributes.
-MAX_LINE_LENGTH: Final = 1000
-
-_SOURCES: Final = ("source", "src", "from")
-_TARGETS: Final = ("target", "destination", "dest", "dst", "to")
+_COMMENT_SIGNS: Final = ("#", "%")
 _COSTS: Final = ("cost", "weight")
 # Ignoring these columns would silently change an experiment.
 _IMPAIRMENTS: Final = ("loss", "latency", "delay")
 # What people draw between two nodes.
 _TWO_WAY_SIGN: Final = re.compile(r"[-=\N{EN DASH}\N{EM DASH}↔]+|<[-=]*>")
 _ONE_WAY_SIGN: Final = re.compile(r"[-=]*>|<[-=]*|[←→]")
-# With the line by which Excel declares a separator.
-_COMMENT: Final = re.compile(r"^\s*[#%].*|\s#\s.*|^sep=.$")
 # An entry of the dict that networkx appends by default, as in "a b {'weight': 3}".
 _ATTRIBUTE: Final = re.compile(r"""['"](\w+)['"]: *([^,}]*)""")
 # Also an entry that cannot have an effect, such as one with blanks in its name, or a nested one.
@@ -52,13 +45,6 @@ _ANY_ATTRIBUTE: Final = re.compile(
     r"""(?P<name>'[^']*'|"[^"]*"|\b\w+) *[:=] *(?:[\w.]*[(\[])*"""
     r"""(?P<value>'[^']*'|"[^"]*"|[^,{})\]]*)"""
 )
-
-
-class _Row(NamedTuple):
-    cells: list[str]
-    attributes: dict[str, str]
-    # The names and values of all entries of the dict.
-    entries: list[tuple[str, str]]
 
 
 class _Edge(NamedTuple):
@@ -70,22 +56,20 @@ class _Edge(NamedTuple):
 
 def parse_edge_list(text: str, file_name: str) -> Graph:
     """Return the graph; raises UsageError with the file and, if possible, the line."""
-    lines = text.removesuffix("\n").split("\n")
-    if len(lines) > MAX_LINES:
-        raise UsageError(f"{file_name}: more than {MAX_LINES} lines")
-    rows: dict[int, _Row] = {}
-    edges, number, separator = [], 0, _separator(lines)
-    try:
-        for number, line in enumerate(lines, 1):
-            if (row := _row(line, separator)).cells:
-                rows[number] = row
-        header_line = next((at for at, row in rows.items() if _is_header(row)), 0)
-        header = rows[header_line].cells if header_line else []
-        for number, row in rows.items():
-            if number > header_line and not _is_header(row):
-                edges.append(_edge(row, header))
-    except UsageError as error:
-        raise UsageError(f"{file_name}:{number}: {error}") from None
+    rows = read_rows(text, file_name)
+    first = next((row for row in rows if is_header(row.cells)), None)
+    header, header_line = (first.cells, first.line) if first else ([], 0)
+    inner = {cell for row in rows for cell in row.cells[1:]}
+    edges = []
+    for row in rows:
+        if row.line <= header_line or is_header(row.cells) or _is_only_a_remark(row):
+            continue
+        try:
+            edges.append(_edge(row, header))
+            if header:
+                _reject_comment(row, edges[-1], inner)
+        except UsageError as error:
+            raise UsageError(f"{file_name}:{row.line}: {error}") from None
     try:
         if not header:
             _reject_unknown_header(edges)
@@ -94,46 +78,34 @@ def parse_edge_list(text: str, file_name: str) -> Graph:
         raise UsageError(f"{file_name}: {error}") from None
 
 
-def _separator(lines: Sequence[str]) -> str:
-    """Return the separator that most lines have; a blank if there is none."""
-    texts = (_COMMENT.sub("", line).partition("{")[0].strip() for line in lines)
-    unquoted = [re.sub(r'"[^"]*"', "", text) for text in texts if text]
-    counts = {each: sum(each in text for text in unquoted) for each in "\t;,|"}
-    return next((each for each, count in counts.items() if 2 * count > len(unquoted)), " ")
+def _is_only_a_remark(row: Row) -> bool:
+    return row.cells[0].startswith(_COMMENT_SIGNS) and not any(row.cells[1:])
 
 
-def _row(line: str, separator: str) -> _Row:
-    if len(line) > MAX_LINE_LENGTH:
-        raise UsageError(f"the line is longer than {MAX_LINE_LENGTH} characters")
-    text, _, attributes = _COMMENT.sub("", line).rstrip().partition("{")
-    if text.count('"') % 2:
-        raise UsageError("a quotation mark is not closed; write each edge on one line")
-    if separator == " " or (separator == "\t" and separator not in text):
-        # Typed files mix tabs and blanks.
-        text, separator = text.replace("\t", " "), " "
-    found = next(csv.reader([text], delimiter=separator, skipinitialspace=True))
-    cells = [" ".join(cell.split()) for cell in found]
-    entries = [
-        (name.strip("'\""), value.strip("'\" "))
-        for name, value in _ANY_ATTRIBUTE.findall(attributes)
-    ]
-    return _Row(cells if any(cells) else [], dict(_ATTRIBUTE.findall(attributes)), entries)
+def _reject_comment(row: Row, edge: _Edge, inner: Container[str]) -> None:
+    """Reject a row of a CSV file whose comment would become an edge, or part of a node's name.
+
+    ``inner`` has the cells of all columns but the first; the node ``#1`` may be among them.
+    """
+    first, last = row.cells[0], row.cells[-1]
+    is_disabled = first.startswith(_COMMENT_SIGNS) and (first in edge.ends or first[1:2] == " ")
+    is_name = first in inner or all(end.startswith(_COMMENT_SIGNS) for end in edge.ends)
+    if (is_disabled and not is_name) or (last in edge.ends and " # " in last):
+        raise UsageError(
+            "this row seems to have a comment, which a CSV file cannot have; delete the comment, "
+            "or rename the node"
+        )
 
 
-def _is_header(row: _Row) -> bool:
-    names = {cell.lower() for cell in row.cells}
-    return not (names.isdisjoint(_SOURCES) or names.isdisjoint(_TARGETS))
-
-
-def _edge(row: _Row, header: Sequence[str]) -> _Edge:
+def _edge(row: Row, header: Sequence[str]) -> _Edge:
     cells = row.cells if header else _without_sign([*filter(None, row.cells)])
     columns = [name.lower() for name in header] or ("source", "target", "cost")
-    values = row.attributes | dict(zip(columns, cells, strict=False))
+    values = dict(_ATTRIBUTE.findall(row.attributes)) | dict(zip(columns, cells, strict=False))
 
     def value_of(names: Sequence[str]) -> str:
         return next(filter(None, map(values.get, names)), "")
 
-    ends = value_of(_SOURCES), value_of(_TARGETS)
+    ends = value_of(SOURCES), value_of(TARGETS)
     if not all(ends) or any(cells[len(columns) :]):
         raise UsageError(
             f"expected an edge such as 'a b' or 'a,b,COST', got {' '.join(cells)!r}; a topology "
@@ -149,12 +121,16 @@ def _edge(row: _Row, header: Sequence[str]) -> _Edge:
 
 
 def _unused(
-    columns: Sequence[str], cells: Sequence[str], row: _Row, cost: str
+    columns: Sequence[str], cells: Sequence[str], row: Row, cost: str
 ) -> Iterator[tuple[str, str]]:
     """Yield the names and values of an edge's cells and attributes, except for its cost."""
     # pandas and R save their row numbers in a first column without a name.
     names = [name or (f"column {at}" if at > 1 else "row") for at, name in enumerate(columns, 1)]
-    for name, value in [*zip(names, cells, strict=False), *row.entries]:
+    entries = [
+        (name.strip("'\""), value.strip("'\" "))
+        for name, value in _ANY_ATTRIBUTE.findall(row.attributes)
+    ]
+    for name, value in [*zip(names, cells, strict=False), *entries]:
         if name.lower() not in _COSTS or value != cost:
             yield name, value
 

@@ -24,6 +24,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.graphs.edge_list import parse_edge_list
+from podwire.emulator.net.graphs.edge_rows import is_csv
 from podwire.emulator.net.graphs.file_format import (
     MAX_IMPAIRED_LINKS,
     is_own_format,
@@ -61,7 +62,7 @@ def parse_graph(text: str, file_name: str, *, by_distance: bool = False) -> Grap
         kind, parse = "GML", _parse_gml
     elif by_distance:
         raise UsageError(f"{file_name}: latencies by distance need GML or GraphML with coordinates")
-    elif is_own_format(text):
+    elif is_own_format(text) and not is_csv(text):
         return parse_topology(text, file_name)
     elif file_name.lower().endswith(".tgf"):
         # Its nodes, such as "1 Oslo", look like the edges of an edge list.

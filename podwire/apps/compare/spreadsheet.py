@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
 _DELIMITERS: Final = ",;\t"
+# Characters of the header; the time of ``csv.Sniffer`` grows with their square.
+MAX_SNIFFED: Final = 200
 # Excel's optional first line.
 _DELIMITER_LINE: Final = re.compile(r"\Asep=.$", re.MULTILINE)
 _FRACTION: Final = re.compile(r"\d+(?P<mark>[.,])\d+([eE][+-]?\d+)?")
@@ -27,7 +29,13 @@ class Sheet:
 
     def __init__(self, text: str) -> None:
         text = _DELIMITER_LINE.sub("", text)
-        self._delimiter = max(_DELIMITERS, key=text.lstrip().partition("\n")[0].count)
+        try:
+            dialect = csv.Sniffer().sniff(
+                text.lstrip().partition("\n")[0][:MAX_SNIFFED], _DELIMITERS
+            )
+        except csv.Error:
+            raise UsageError("its first line is not the header of a table; remove it") from None
+        self._delimiter = dialect.delimiter
         reader = csv.reader(io.StringIO(text), delimiter=self._delimiter, skipinitialspace=True)
         try:
             lines = [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader]
