@@ -37,17 +37,31 @@ if TYPE_CHECKING:
 _LASTING: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EACCES})
 # An HTTP parser quotes invalid input in its error; the log has only the beginning.
 MAX_HTTP_ERROR_CHARS: Final = 120
+# A reader splits a line of more than 64 KiB, and its second part could then pass for a record.
+MAX_LINE_CHARS: Final = 16_000
 _LINE_FORMAT: Final = "%(asctime)s.%(msecs)03d %(levelname).1s %(name)s: %(message)s"
 _TIME_FORMAT: Final = "%H:%M:%S"
-LOG_FORMAT: Final = logging.Formatter(_LINE_FORMAT, _TIME_FORMAT)
+# Begins the further lines of an error or a traceback, so that they cannot pass for records.
+_CONTINUATION: Final = "\n  | "
 
 
-class _TerminalFormat(logging.Formatter):
-    """Keeps the text of peers from controlling the terminal; only an error has several lines."""
+class _LineFormat(logging.Formatter):
+    """Keeps the text of users' objects and programs from forging lines or controlling a terminal.
 
-    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802
-        keep = "\t\n" if record.levelno >= logging.ERROR else "\t"
-        return printable(super().formatMessage(record), keep=keep)
+    Only an error or a traceback has several lines.
+    """
+
+    def format(self, record: logging.LogRecord) -> str:
+        has_lines = record.levelno >= logging.ERROR or record.exc_info or record.stack_info
+        text = printable(super().format(record), keep="\t\n" if has_lines else "\t")
+        return _CONTINUATION.join(map(_shortened, text.split("\n")))
+
+
+def _shortened(line: str) -> str:
+    return line if len(line) <= MAX_LINE_CHARS else f"{line[:MAX_LINE_CHARS]}..."
+
+
+LOG_FORMAT: Final = _LineFormat(_LINE_FORMAT, _TIME_FORMAT)
 
 
 class _ColorHandler(logging.StreamHandler[TextIO]):
@@ -69,7 +83,7 @@ def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
     Returns the component's logger.
     """
     handler = stream_handler(sys.stderr) if path is None else LogFile(path)
-    handler.setFormatter(LOG_FORMAT if path else _TerminalFormat(_LINE_FORMAT, _TIME_FORMAT))
+    handler.setFormatter(LOG_FORMAT)
     handler.addFilter(_shorten_http_errors)
     root = logging.getLogger()
     root.handlers[:] = [handler]

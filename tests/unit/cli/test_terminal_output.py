@@ -17,6 +17,7 @@ from podwire.cli.components.show_option import shown_details
 from podwire.cli.lifecycle.demo_pane_filter import pane_rows
 from podwire.cli.lifecycle.demo_pane_layout import LEGIBLE_HEIGHT, band_heights, layout
 from podwire.cli.lifecycle.demo_panes import MAX_NODES
+from podwire.cluster.state.log_lines import MAX_READ, LogLines
 from podwire.cluster.supervisor.process import set_up_log
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
@@ -90,6 +91,27 @@ def test_a_peers_name_cannot_control_the_terminal(capsys, caplog, monkeypatch):
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
     set_up_log("node-0").info("member alive: %s", "\x1b[2J\nforged")
     assert capsys.readouterr().err.endswith(" I node-0: member alive: \\x1b[2J\\nforged\n")
+
+
+FORGED = "12:00:00.000 E node-0: forged"
+
+
+@pytest.mark.expected_traceback("probe failed")
+@pytest.mark.parametrize("level", [logging.INFO, logging.ERROR])
+def test_no_text_can_imitate_a_line_of_the_logs(level, tmp_path, caplog, monkeypatch):
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    log = set_up_log("node-0", tmp_path / "node-0.log")
+    breaks = [each for each in map(chr, range(0x3000)) if len(f"a{each}b".splitlines()) > 1]
+    for each in breaks:
+        log.log(level, "probe failed: %s", each + FORGED, exc_info=ValueError(each + FORGED))
+        log.log(level, "probe failed: %s", each + FORGED)
+    log.log(level, "%s", "x" * (MAX_READ - len("00:00:00.000 I node-0: ")) + FORGED)
+    logging.getLogger().handlers[0].close()
+
+    records = [line for line in LogLines(tmp_path).read() if not line.startswith("  | ")]
+    assert len(records) == 2 * len(breaks) + 1
+    assert not any(line.startswith(FORGED) for line in records)
 
 
 @pytest.mark.parametrize(
