@@ -143,7 +143,7 @@ class Resumption:
         down = Command("podwire down", cluster=self._name)
         return (
             f"To keep it, pass --ip-family={stored.ip_family}; for a new cluster, stop all "
-            f"components, run '{down}', and use an empty etcd"
+            f"components, delete the volumes with '{down}', and use an empty etcd"
         )
 
 

@@ -52,7 +52,7 @@ def with_listen(
     if stored is not None and stored.first is not None:
         raise UsageError(
             f"this machine has joined cluster {cluster!r} at {stored.first}; choose another name, "
-            f"or leave it with 'podwire down --name {cluster}'"
+            f"or leave it and delete this machine's volumes with 'podwire down --name {cluster}'"
         )
     if stored is not None and stored.machine is not None:
         # A container may have another host name at each start.

@@ -35,7 +35,8 @@ def looks_generated(name: str, request: Request) -> bool:
         rf"(controlPlane: \{{.*\}}\n)?"
         rf"nodes:\n- \{{?name: {re.escape(name)}-(control-plane|worker)\b"
     )
-    has_options = request._replace(text=None, name=None, changed_nodes=()) != Request()
+    plain = request._replace(text=None, name=None, changed_nodes=(), policies_by_default=True)
+    has_options = plain != Request()
     text = (request.text or "").removeprefix(LOCAL_IMAGES)
     return not has_options and re.match(generated, text) is not None
 

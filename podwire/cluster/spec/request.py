@@ -67,8 +67,8 @@ class Record(NamedTuple):
             if version > REAL_FORMAT:
                 raise UsageError(
                     f"cluster {name!r} was stored by a newer version of Podwire (format "
-                    f"{version}, this version reads {REAL_FORMAT}): use that version, or start an "
-                    f"empty cluster with 'podwire up --name {name} --fresh'"
+                    f"{version}, this version reads {REAL_FORMAT}): use that version, or delete "
+                    f"its objects and volumes with 'podwire up --name {name} --fresh'"
                 )
             kubernetes_version = found.pop("kubernetes_version", "")
             if kubernetes_version and not VERSION.fullmatch(kubernetes_version):

@@ -36,8 +36,8 @@ def resuming(given: Request, stored: Request) -> Request:
         if options.keys() - {"name"}:
             raise UsageError(
                 f"this machine has joined cluster {stored.name!r} at {stored.first}; resume it "
-                f"with 'podwire start --name {stored.name}', choose another name, or leave it with "
-                f"'podwire down --name {stored.name}'"
+                f"with 'podwire start --name {stored.name}', choose another name, or leave it and "
+                f"delete this machine's volumes with 'podwire down --name {stored.name}'"
             )
         return stored
     kept = stored._replace(changed_nodes=())

@@ -99,7 +99,7 @@ class ClusterDirectory:
         other files.
         """
         self._reject_other_files()
-        stop = f"take it down with 'podwire down --name {self.name}'"
+        stop = f"stop it with 'podwire stop --name {self.name}'"
         if os.path.isdir(self.path / SWITCHES):
             stop = "stop its components in their terminals or containers,"
         self._take_lock(

@@ -59,12 +59,20 @@ def choose_start(
 
 def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     """The fields of the cluster file that differ."""
+    # Short commands such as ``status`` import this module, and need no pod network.
+    from podwire.agents.pod_network.added_policies import without_added_policies
+
     if stored.spans_machines != wanted.spans_machines:
         # It changes the defaults of many other fields.
         return ("--listen",)
     if stored.families != wanted.families:
         # It changes the addresses of nodes, pods and Services.
         return ("serviceCIDR" if stored.ip_family == wanted.ip_family else "ipFamily",)
+    # No stored object depends on whether policies are enforced.
+    stored, wanted = (
+        dataclasses.replace(spec, network=without_added_policies(spec.network))
+        for spec in (stored, wanted)
+    )
     if stored.spans_machines:
         # The roster has the nodes, with their zones.
         stored = dataclasses.replace(

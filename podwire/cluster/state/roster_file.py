@@ -144,8 +144,8 @@ def read_roster(directory: Path) -> Roster | None:
         return None
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise UsageError(
-            f"{path}: cannot read the cluster's machines ({error}); restore the file, or start an "
-            "empty cluster with --fresh"
+            f"{path}: cannot read the cluster's machines ({error}); restore the file, or delete "
+            "the cluster's objects and volumes with --fresh"
         ) from None
 
 

@@ -170,7 +170,7 @@ def open_directory(
             return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
         notice = (
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
-            f"their addresses.\n'{suggest('up', '--fresh')}' starts empty."
+            f"their addresses.\n'{suggest('up', '--fresh')}' deletes its objects and volumes."
         )
         return start, notice + warning
     directory.make(wanted.components())
