@@ -6,6 +6,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
+from podwire.cli import user_shell
 from podwire.cli.selection import add_name_option
 from podwire.cluster.client.pod_namespace import join
 from podwire.emulator.base.errors import PodwireError
@@ -19,7 +20,7 @@ from podwire.emulator.host.linux.program import (
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.cluster.client.pod_namespace import Connection
     from podwire.emulator.host.linux.program import Joined
@@ -49,9 +50,13 @@ def run(args: argparse.Namespace) -> int:
     if "/" in target:
         target = _find_pod(args.name, target, args.namespace)
     connection, place = join(args.name, target, args.namespace)
-    argv = args.argv or [os.environ.get("SHELL") or "/bin/sh"]
-    end = run_in(connection, place, argv, "join")
-    return end.code
+    argv = args.argv or [user_shell.default_shell(os.environ)]
+    if not user_shell.is_shell(argv):
+        return run_in(connection, place, argv, "join").code
+    from podwire.cli.joined_shell import prepared
+
+    with prepared(args.name, argv) as shell:
+        return run_in(connection, place, shell.argv, "join", shell.env).code
 
 
 def _find_pod(cluster: str, name: str, namespace: str) -> str:
@@ -75,13 +80,17 @@ def _find_pod(cluster: str, name: str, namespace: str) -> str:
 
 
 def run_in(
-    connection: Connection, place: Joined, argv: Sequence[str], subcommand: str
+    connection: Connection,
+    place: Joined,
+    argv: Sequence[str],
+    subcommand: str,
+    environ: Mapping[str, str] = os.environ,
 ) -> ProgramEnd:
     """Run a program where ``connection`` has joined; report if its network disappears.
 
     The program's errors have the exit codes of a shell.
     """
-    env = without_proxies(os.environ, subcommand)
+    env = without_proxies(environ, subcommand)
     try:
         end = run_program(argv, env, place, connection.fileno())
     except FileNotFoundError as error:

@@ -46,11 +46,12 @@ def run(args: argparse.Namespace) -> int:
     except FileNotFoundError:
         raise UsageError(f"{path} does not exist yet; has the control plane started?") from None
     protect_redirected(sys.stdout)
-    print(text if args.server is None else _with_server(text, args.server), end="")
+    print(text if args.server is None else with_server(text, args.server), end="")
     return 0
 
 
-def _with_server(text: str, server: str) -> str:
+def with_server(text: str, server: str) -> str:
+    """Return a kubeconfig whose clusters have another URL."""
     document = yaml.safe_load(text)
     for entry in document["clusters"]:
         entry["cluster"]["server"] = server

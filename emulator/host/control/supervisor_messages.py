@@ -107,6 +107,7 @@ class ComponentStatus(_AsNumber, total=False):
     # The control plane.  ``kind`` is "built-in" or "real", and ``version`` such as "1.34.3".  A
     # real one has the directory of its programs in ``kubernetes``.
     server: str
+    emulated_server: str  # the URL for pods and nodes
     kind: str
     version: str
     kubernetes: str

@@ -174,6 +174,7 @@ def status_of(plan: ClusterPlan) -> dict[str, Any]:
         **ip6_field(spec.control_plane_ip6),
         "underlay": plan.api_host,
         "server": plan.server,
+        "emulated_server": plan.emulated_server,
         **control_plane_fields(plan),
         "pid": os.getpid(),
         "network": spec.network.name,

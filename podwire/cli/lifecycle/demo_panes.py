@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.agents import networks
+from podwire.cli import user_shell
 from podwire.cli.components import show_option
 from podwire.cli.components.launch import PANE_VARIABLE
 from podwire.cli.env import client_environment
@@ -69,6 +70,7 @@ ARRANGE_VARIABLE: Final = "_PODWIRE_DEMO_ARRANGE"
 # Files in the session's temporary directory; the second appears when a component exits.
 SOCKET: Final = "tmux"
 EXITED: Final = "exited"
+SHELL_HOOKS: Final = "shell"
 
 # The panes' scripts are constants: names and paths reach them only as arguments.
 _COMPONENT: Final = f"""
@@ -82,7 +84,7 @@ exited=$1 filter=$2; shift 2; trap : INT
 # Keys must neither end this pane nor stop its output, which would block the components.
 _LOGS: Final = "command -p stty -isig -ixon -icanon -echo; while read -r line; do :; done"
 _SHELL: Final = """
-printf '%s\\n' "$1"; trap : INT; "${SHELL:-/bin/sh}"; exec "$2" -S "$3" kill-server
+printf '%s\\n' "$1"; trap : INT; /bin/sh -c "$2"; exec "$3" -S "$4" kill-server
 """
 
 
@@ -92,11 +94,11 @@ class Tmux:
     def __init__(self, scratch: Path, cluster: str, shows: Collection[str] = ()) -> None:
         self.command = [shutil.which("tmux") or "tmux", "-S", str(scratch / SOCKET)]
         # Inside another session, tmux would refuse to attach.
-        self._environment = {
+        self.environment = {
             name: value for name, value in os.environ.items() if name not in ("TMUX", "TMUX_PANE")
         }
-        self._environment[CLUSTER_VARIABLE] = cluster
-        self._environment[show_option.VARIABLE] = ",".join(sorted(shows))
+        self.environment[CLUSTER_VARIABLE] = cluster
+        self.environment[show_option.VARIABLE] = ",".join(sorted(shows))
 
     def run(self, *arguments: str, check: bool = True) -> str:
         """Run one tmux command and return its output; raises PodwireError if it fails."""
@@ -104,7 +106,7 @@ class Tmux:
         quoted = (f"{each[:-1]}\\;" if each.endswith(";") else each for each in arguments)
         done = subprocess.run(
             [*self.command, "-f", os.devnull, *quoted],
-            env=self._environment,
+            env=self.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -125,7 +127,7 @@ class Tmux:
 
     def attach(self) -> int:
         """Show the session in this terminal until it ends or is detached; return the exit code."""
-        return subprocess.call([*self.command, "attach"], env=self._environment)
+        return subprocess.call([*self.command, "attach"], env=self.environment)
 
 
 def run_session(
@@ -151,7 +153,7 @@ def run_session(
         panes = _add_components(tmux, plan, scratch, logs)
         status = _wait_until_up(plan, scratch, tmux, [*panes.values()])
         is_slow = bool(spec.network.expiry_field) and expiry is None
-        _add_shell(tmux, status, _suggestions(status, expires_slowly=is_slow))
+        _add_shell(tmux, status, scratch, _suggestions(status, expires_slowly=is_slow))
         _keep_arranged(tmux, nodes)
     except BaseException:
         tmux.run("kill-server", check=False)
@@ -258,21 +260,28 @@ def _wait_until_up(plan: ClusterPlan, scratch: Path, tmux: Tmux, panes: list[str
     )
 
 
-def _add_shell(tmux: Tmux, status: ClusterStatus, greeting: str) -> None:
+def _add_shell(tmux: Tmux, status: ClusterStatus, scratch: Path, greeting: str) -> None:
+    shell = user_shell.default_shell(os.environ)
     variables = client_environment(status, os.environ)
+    argv, env = user_shell.prepare([shell], variables, scratch / SHELL_HOOKS, tmux.environment)
     # Where this installation has the command ``podwire``.
-    variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
-    for name, value in variables.items():  # for the panes that the user opens
+    env["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
+    for name, value in env.items() - tmux.environment.items():
         tmux.run("set-environment", "-g", name, value)
-    # A login shell, tmux's default, would reset PATH.
-    tmux.run("set-option", "-g", "default-command", 'exec "${SHELL:-/bin/sh}"')
-    assignments = [f"{name}={value}" for name, value in variables.items()]
-    shell = ("/bin/sh", "-c", _SHELL, "sh", greeting, tmux.command[0], tmux.command[2])
+    for name in tmux.environment.keys() - env.keys():
+        tmux.run("set-environment", "-gu", name)
+    # tmux runs each command with its default shell, which must not read start-up files.  It also
+    # sets SHELL to that, and may take PATH from the client.
+    tmux.run("set-option", "-g", "default-shell", user_shell.PLAIN_SHELL)
+    restored = shlex.join(["export", f"SHELL={shell}", f"PATH={env['PATH']}"])
+    command = f"{restored}; exec {shlex.join(argv)}"
+    tmux.run("set-option", "-g", "default-command", command)
     tmux.run("set-option", "-g", "mouse", "on")
     tmux.run("set-option", "-g", "pane-border-status", "top")
     tmux.run("set-option", "-g", "pane-border-format", " #{@title} ")
     tmux.run("set-option", "-g", "status-right", KEYS)
-    tmux.add_pane(["split-window", "-f", "-v"], "shell", 'exec env "$@"', *assignments, *shell)
+    arguments = greeting, command, tmux.command[0], tmux.command[2]
+    tmux.add_pane(["split-window", "-f", "-v"], "shell", _SHELL, *arguments)
 
 
 def _keep_arranged(tmux: Tmux, nodes: int) -> None:

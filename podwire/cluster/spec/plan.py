@@ -21,7 +21,7 @@ from podwire.cluster.spec.names import CONTROL_SUFFIX, RUN, SPANNING_ROLES
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.values import value_class
 from podwire.emulator.host.sockets.probes import is_local, is_taken, is_taken_everywhere
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, join_host_port, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -186,6 +186,13 @@ class ClusterPlan:
         """The API server's port in the emulated network."""
         default = self.api_port if self.emulates_host_ports else API_PORT
         return self.spec.control_plane_port or default
+
+    @property
+    def emulated_server(self) -> str:
+        """The API server's URL in the emulated network."""
+        spec = self.spec
+        ip = spec.control_plane_ip if 4 in spec.families else spec.control_plane_ip6
+        return f"https://{join_host_port(format_ip(ip), self.emulated_api_port)}"
 
     @property
     def kubeconfig(self) -> Path:

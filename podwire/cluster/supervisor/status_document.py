@@ -88,6 +88,7 @@ def status_document(
             **ip6_field(plan.spec.control_plane_ip6),
             "underlay": plan.api_host,
             "server": plan.server,
+            "emulated_server": plan.emulated_server,
             **control_plane_fields(plan),
             **process("controlplane"),
             **(_program_fields(components["controlplane"]) if plan.spec.kubernetes else {}),
