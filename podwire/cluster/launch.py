@@ -97,6 +97,7 @@ def supervise(
     on_up: Callable[[ClusterStatus], None],
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
+    until_usable: Callable[[], Awaitable[None]] | None = None,
     retention: RetentionPolicy,
     signals: StopSignals,
     dashboard: Dashboard | None = None,
@@ -111,6 +112,7 @@ def supervise(
     becomes readable when the process that waits for the cluster to come up has given up: the
     cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's status;
     ``on_down`` is called before the first component is stopped.  ``signals`` must be recording.
+    ``until_usable`` is the last step of the start.
     """
     close = (*private_descriptors, *directory.descriptors())
     channel: socket.socket | None = None
@@ -155,6 +157,7 @@ def supervise(
             listener,
             retention,
             signals,
+            until_usable,
         )
         reason = asyncio.run(supervising)
     except UsageError:
@@ -254,6 +257,7 @@ async def _supervise(
     listener: socket.socket | None,
     retention: RetentionPolicy,
     signals: StopSignals,
+    until_usable: Callable[[], Awaitable[None]] | None,
 ) -> str | None:
     # After the fork, so that the zygote already imports on another CPU.
     from podwire.cluster.supervisor.daemon import Supervisor
@@ -314,7 +318,7 @@ async def _supervise(
     try:
         # Its errors are read in shells that may have selected another cluster.
         with suggesting_for(plan.spec.name), signals.notifying(on_signal):
-            await supervisor.run(up, on_down, retention)
+            await supervisor.run(up, on_down, retention, until_usable)
     finally:
         on_end(supervisor.end or End.FAILURE, is_announced)
     return end_reason

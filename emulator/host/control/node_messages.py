@@ -156,7 +156,7 @@ class ProbeOutcome(TypedDict):
     answered: bool
     # None unless an answer was timed.
     round_trip_s: float | None
-    # "refused", "not-sent", or "" for any other result.
+    # "refused", "not-sent", "no-records" for a DNS response without any, or "" for other results.
     failure: str
 
 

@@ -14,7 +14,7 @@ from podwire.cluster.supervisor.caller import waiting_caller
 from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Coroutine, Iterable
 
     from podwire.cli.lifecycle.progress import Progress
     from podwire.cluster.spec.plan import ClusterPlan
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.cluster.supervisor.lifetime import Lifetime
     from podwire.cluster.supervisor.startup import Step
     from podwire.cluster.supervisor.stop_signals import StopSignals
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
 STDOUT: Final = 1
 STDERR: Final = 2
@@ -46,11 +46,13 @@ def run_detached(
     signals: StopSignals,
     progress: Progress,
     started_at: float,
+    until_usable: Callable[[], Coroutine[Any, Any, None]],
 ) -> int:
     """Fork the supervisor into its own session and wait until the cluster is up or has failed.
 
     If this process exits or gets a signal before that, the supervisor stops the cluster.  The
-    supervisor decides which came first: once it has reported that it is up, the command succeeds.
+    supervisor decides which came first: once it has reported that it is up, the command succeeds,
+    and a signal only ends ``until_usable``.
     """
     if (caller := waiting_caller()) is not None:
         return _supervise_here(plan, directory, lifetime, retention, signals, caller)
@@ -78,13 +80,18 @@ def run_detached(
 
     with ours, ours.makefile() as lines, signals.notifying(abort):
         try:
-            return _wait_until_up(lines, plan, lifetime, progress, started_at)
+            nodes = _wait_until_up(lines, progress)
         except PodwireError:
             if signals.first is not None:
                 with contextlib.suppress(ChildProcessError):
                     os.waitpid(pid, 0)  # it exits when nothing of the cluster is left
                 signals.raise_if_received()
             raise
+    with contextlib.suppress(KeyboardInterrupt, SystemExit):
+        signals.run(until_usable())
+    print(next_steps(plan, lifetime, time.monotonic() - started_at), end="", flush=True)
+    warn_about_daemons(plan, nodes)
+    return 0
 
 
 def _supervise_here(
@@ -146,24 +153,15 @@ def _write_to_log(plan: ClusterPlan) -> None:
     os.close(log)
 
 
-def _wait_until_up(
-    lines: Iterable[str],
-    plan: ClusterPlan,
-    lifetime: Lifetime,
-    progress: Progress,
-    started_at: float,
-) -> int:
-    """Read the supervisor's messages, JSON lines, until the cluster is up or has failed."""
+def _wait_until_up(lines: Iterable[str], progress: Progress) -> list[ComponentStatus]:
+    """Read the supervisor's messages, JSON lines, until the cluster is up; return its nodes."""
     for line in lines:
         message: dict[str, Any] = json.loads(line)
         if "step" in message:
             progress.step(*message["step"])
         elif "up" in message:
             progress.finish()
-            took_s = time.monotonic() - started_at
-            print(next_steps(plan, lifetime, took_s), end="", flush=True)
-            warn_about_daemons(plan, message["nodes"])
-            return 0
+            return list(message["nodes"])
         elif "error" in message:
             progress.finish()
             raise (

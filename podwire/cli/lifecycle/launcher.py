@@ -125,6 +125,7 @@ def run_cluster(
     detach: bool,
     only_new: bool = False,
     kept: Sequence[str] = (),
+    awaits_dns: bool = True,
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
     after_detach: Callable[[StopSignals], None] = lambda signals: None,
 ) -> int:
@@ -133,7 +134,8 @@ def run_cluster(
     ``request`` is what it was made from; ``started_at`` is when the command began.  In the
     foreground, ``after_up`` is called when the cluster is up; it must not block.  Otherwise,
     ``after_detach`` is called then, while signals are still recorded.  ``kept`` names the flags
-    that ``request`` has from the stored cluster.
+    that ``request`` has from the stored cluster.  With ``awaits_dns``, the cluster is reported as
+    up only when names resolve.
     """
     reject_other_version(spec.name)
     lifetime = begin(args)
@@ -169,7 +171,15 @@ def run_cluster(
                 abort_start(directory, retention)
             raise
         code = run_plan(
-            plan, directory, lifetime, retention, signals, started_at, after_up, detach=detach
+            plan,
+            directory,
+            lifetime,
+            retention,
+            signals,
+            started_at,
+            after_up,
+            detach=detach,
+            awaits_dns=awaits_dns,
         )
         if detach:
             after_detach(signals)
@@ -206,6 +216,7 @@ def run_plan(
     after_up: Callable[[ClusterPlan], None] = lambda plan: None,
     *,
     detach: bool,
+    awaits_dns: bool = True,
 ) -> int:
     """Run the processes of a prepared directory, while ``signals`` is recording.
 
@@ -216,8 +227,18 @@ def run_plan(
     from podwire.map.feeds import with_feeds
 
     progress = Progress()
+
+    async def until_usable() -> None:
+        if awaits_dns and plan.spec.dns:
+            from podwire.cli.lifecycle.dns_wait import DnsWait
+
+            progress.finish()
+            await DnsWait(plan, started_at, is_resumed=retention.is_resumed).run()
+
     if detach:
-        return run_detached(plan, directory, lifetime, retention, signals, progress, started_at)
+        return run_detached(
+            plan, directory, lifetime, retention, signals, progress, started_at, until_usable
+        )
 
     going_down = threading.Event()
     was_up = False
@@ -241,6 +262,7 @@ def run_plan(
             plan,
             directory,
             on_progress=lambda step: progress.step(*step),
+            until_usable=until_usable,
             on_up=on_up,
             on_down=going_down.set,
             lifetime=lifetime,

@@ -37,7 +37,7 @@ def _shape(spec: ClusterSpec) -> str:
     return listed(parts) + family
 
 
-def _graph_note(spec: ClusterSpec) -> str:
+def graph_note(spec: ClusterSpec) -> str:
     """State which pods cannot reach each other because of the topology."""
     graph = spec.graph
     if graph is None:
@@ -96,7 +96,7 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     installation = ""
     if network.manifest is not None and not plan.spec.installs_network:
         installation = f"  {kubectl} apply -f {network.manifest.url}   # makes the nodes Ready\n"
-    texts = (joining, _graph_note(plan.spec), advice, lifetime.description())
+    texts = (joining, graph_note(plan.spec), advice, lifetime.description())
     notes = "".join(f"\n{note}\n" for note in texts if note)
     result = f"Cluster {plan.spec.name!r} is up"
     if plan.member is not None and not plan.member.is_first:

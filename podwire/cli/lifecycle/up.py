@@ -78,6 +78,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_lifetime_options(parser)
     # The mapping of a podwire.Cluster: errors do not name it, and no path is relative to it.
     parser.add_argument("--inline-file", help=argparse.SUPPRESS)
+    # A podwire.Cluster waits for DNS itself, and only if its test uses pods.
+    parser.add_argument("--no-dns-wait", action="store_true", help=argparse.SUPPRESS)
 
 
 def add_file_argument(parser: argparse.ArgumentParser) -> None:
@@ -148,6 +150,7 @@ def run(args: argparse.Namespace) -> int:
         fresh=args.fresh,
         detach=args.detach,
         only_new=args.only_new,
+        awaits_dns=not args.no_dns_wait,
         kept=kept_flags(given, request),
     )
 

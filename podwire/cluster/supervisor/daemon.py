@@ -138,11 +138,13 @@ class Supervisor:
         on_up: Callable[[], None],
         on_down: Callable[[], None] = lambda: None,
         retention: RetentionPolicy | None = None,
+        until_usable: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Start all components, call ``on_up``, wait for ``stop``, call ``on_down``, and stop them.
 
         Raises UsageError with a component's error if the cluster cannot start, PodwireError if it
         failed later.  ``retention`` decides whether other machines must learn of the end.
+        ``until_usable`` is awaited when all components are ready.
         """
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)
@@ -166,6 +168,8 @@ class Supervisor:
             if machines is not None:
                 machines.start()
             await self._start.run(machines)
+            if until_usable is not None and not self._stopping.is_set():
+                await self._start.until_done(until_usable())
             if not self._stopping.is_set():
                 self._up = True
                 self._lifetime.begin()

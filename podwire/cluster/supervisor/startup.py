@@ -165,7 +165,7 @@ class Start:
             from podwire.cluster.supervisor.convergence import until_converged
 
             self._is_converging = True
-            await self._until_done(until_converged(self._plan.topology, self._control))
+            await self.until_done(until_converged(self._plan.topology, self._control))
 
     async def _until_nodes_are_accepted(self) -> bool:
         """Wait for the real control plane; meanwhile, nodes would only lengthen their backoff."""
@@ -182,7 +182,7 @@ class Start:
         if not await self._until_ready([self._planned[name] for name in SPANNING_ROLES]):
             return False
         self._is_joining = True
-        if not await self._until_done(machines.until_joined()):
+        if not await self.until_done(machines.until_joined()):
             return False
         self._is_joining = False
         self.got_further("joined")
@@ -192,11 +192,11 @@ class Start:
         """Wait for machines that start now, so that this one's nodes read all of theirs once."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
-                return await self._until_done(machines.until_nodes_started())
+                return await self.until_done(machines.until_nodes_started())
         return True
 
-    async def _until_done(self, job: Awaitable[None]) -> bool:
-        """Return False if the cluster stops first."""
+    async def until_done(self, job: Awaitable[None]) -> bool:
+        """Wait for a step of the start; return False if the cluster stops first."""
         task = asyncio.ensure_future(job)
         task.add_done_callback(lambda _: self._wake())
         try:

@@ -178,7 +178,7 @@ class Processes(RealTime):
 
     def _up(self, *, outlive: bool = False) -> tuple[str, ...]:
         """Return the arguments of ``podwire``, which are valid until ``_files`` is closed."""
-        words = ("up", *self._options, *(() if outlive else (WITH_PARENT,)))
+        words = ("up", *self._options, *(() if outlive else (WITH_PARENT, "--no-dns-wait")))
         if self._inline is None:
             return words
         # The text can have passwords, and other users of the host can read a command line.

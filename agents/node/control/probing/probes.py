@@ -19,7 +19,7 @@ from podwire.emulator.net.stack.packet import ICMPV6
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.stack.trace_headers import icmp_name
-from podwire.emulator.net.wire import icmpv4
+from podwire.emulator.net.wire import dns, icmpv4
 
 if TYPE_CHECKING:
     import random
@@ -232,7 +232,10 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
             await arrived.wait()
         if number := sock.take_error():
             return _error_response(number)
-        return ProbeResult(True, "response: UDP datagram", answered=True)
+        reply = sock.receive() if probe.ident == DNS_QUERY else None
+        is_empty = reply and not (len(reply.data) >= dns.HEADER_LEN and dns.has_records(reply.data))
+        failure = "no-records" if is_empty else ""
+        return ProbeResult(True, "response: UDP datagram", answered=True, failure=failure)
     except TimeoutError:
         return ProbeResult(
             True,
