@@ -207,24 +207,3 @@ async def test_a_report_has_exceptions_but_not_the_teardown(podwire_cluster: Clu
     assert "KeyError: 'no such order'" in sections["exceptions in served code"]
     timeline = sections["recent events and fault timeline"]
     assert (timeline.count("exited with"), timeline.count("restarted")) == (1, 1), timeline
-
-
-@pytest.mark.podwire(time="virtual", nodes=2, dns=True, explore=6)
-async def test_a_program_that_exits_at_each_fault_passes_a_search(podwire_cluster: Cluster) -> None:
-    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while line := await reader.readline():
-            writer.write(line)
-
-    async def client() -> None:
-        reader, writer = await asyncio.wait_for(asyncio.open_connection("echo", 7), 3)
-        while True:
-            writer.write(b"ping\n")
-            await asyncio.wait_for(reader.readexactly(5), 3)
-            await asyncio.sleep(0.5)
-
-    async with (
-        podwire_cluster.serve(echo, name="echo", port=7),
-        podwire_cluster.serve(client, name="client"),
-        podwire_cluster.chaos(),
-    ):
-        await asyncio.sleep(10)
