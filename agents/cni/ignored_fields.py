@@ -23,10 +23,9 @@ PORTMAP: Final[Table] = {
     "portmap.backend": Fixed("hostPorts use iptables", "iptables"),
     "portmap.*": Fixed("hostPorts have the usual rules"),
 }
-# Pods' annotations that ask for a rate get their own Event.
 BANDWIDTH: Final[Table] = {
     **each_of("bandwidth.type bandwidth.capabilities"),
-    "bandwidth.*": Fixed("pods' bandwidth is unlimited", "0"),
+    "bandwidth.*": Fixed("only pods' annotations limit their bandwidth", "0"),
 }
 _BRIDGE: Final[Table] = {
     **each_of("type bridge isGateway isDefaultGateway hairpinMode mtu ipMasq ipam"),
@@ -44,7 +43,8 @@ INSTALLED: Final[Table] = {
     **{f"bridge.{name}": entry for name, entry in _BRIDGE.items()},
     **PORTMAP,
     **each_of("portmap.capabilities.portMappings"),
-    **BANDWIDTH,
+    **each_of("bandwidth.type bandwidth.capabilities bandwidth.ingressRate bandwidth.egressRate"),
+    "bandwidth.*": Fixed("the rates apply to all traffic, with a burst of 66 KiB", "0"),
     **each_of("tuning.type tuning.sysctl tuning.mac tuning.mtu tuning.txQLen"),
     **each_of("tuning.promisc tuning.allmulti", Fixed("pods' interfaces keep their mode", "false")),
     **each_of(

@@ -9,6 +9,7 @@ from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.shapes import check_shape
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_mac
+from podwire.emulator.net.stack.devices.rate_limits import limit_rates
 from podwire.emulator.userland.shell.proc_sys import SysctlError, set_or_warn
 
 if TYPE_CHECKING:
@@ -17,8 +18,20 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 _SHAPE: Final = {"sysctl": dict, "mac": str, "mtu": int, "txQLen": int}
-# Without rates, bandwidth only applies pods' annotations, which get a NotEmulated event.
-_NOT_EMULATED: Final = ("promisc", "allmulti", "ingressRate", "egressRate")
+# The kubelet applies the rates in pods' annotations.
+_RATES: Final = {"ingressRate": int, "egressRate": int}
+_NOT_EMULATED: Final = ("promisc", "allmulti")
+
+
+def _limit(plugin: dict[str, Any], path: str, ns: NetNs) -> None:
+    check_shape(plugin, _RATES, f"error parsing configuration {path}")
+    ingress, egress = (int(plugin.get(name) or 0) for name in _RATES)
+    if min(ingress, egress) < 0:
+        raise CniError(f"{path}: a rate must not be negative")
+    try:
+        limit_rates(ns.devices.get(IFNAME), ingress, egress)
+    except UsageError as error:
+        raise CniError(f"{path}: {error}") from None
 
 
 def adjust(plugin: dict[str, Any], path: str, ns: NetNs, warn: Callable[[str], None]) -> None:
@@ -26,7 +39,8 @@ def adjust(plugin: dict[str, Any], path: str, ns: NetNs, warn: Callable[[str], N
     for name in _NOT_EMULATED:
         if plugin.get(name):
             warn(f"{path}: '{name}' is not emulated, and has no effect")
-    if plugin["type"] != "tuning":
+    if plugin["type"] == "bandwidth":
+        _limit(plugin, path, ns)
         return
     check_shape(plugin, _SHAPE, f"error parsing configuration {path}")
     for name, value in (plugin.get("sysctl") or {}).items():

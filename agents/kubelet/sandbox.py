@@ -6,12 +6,15 @@ import copy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.agents.kubelet.core.bandwidth import rates_of
 from podwire.agents.kubelet.core.hostnames import host_names, kernel_hostname
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.disk_errors import message_on_machine
+from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.baseline import baseline_of
+from podwire.emulator.net.stack.devices.rate_limits import limit_rates
 from podwire.emulator.net.stack.sock.call_log import CallLog
 
 if TYPE_CHECKING:
@@ -142,12 +145,18 @@ async def create_sandbox(
             warnings=warnings,
         )
     hostname = kernel_hostname(pod, config.cluster_domain)
+    rates = rates_of(annotations_of(pod.obj))
     netns = f"cni-{sandbox_id}"
     ns = kernel.netns_add(netns)
     try:
         ns.link_set("lo", up=True)
         warnings = tuple(apply_sysctls(pod, ns))
         attachment = await plugin.add(sandbox_id, netns, pod)
+        try:
+            limit_rates(ns.devices.get("eth0"), *rates)
+        except UsageError:
+            await plugin.delete(sandbox_id, netns)
+            raise
     except BaseException:
         kernel.netns_del(netns)
         raise

@@ -33,6 +33,10 @@ WARNED: Final = (
     "kubectl prints. With the real control plane, a field that only the built-in control plane "
     "ignores draws neither."
 )
+CLOSING: Final = (
+    "These fields restrict or share data or traffic, so an object does not work without their "
+    "effect. They also draw the warning."
+)
 GATED: Final = (
     "The built-in API server drops these fields with a warning, because their feature gates are "
     "off in Kubernetes 1.34. A real API server drops them without a warning; if it keeps one, the "
@@ -53,6 +57,9 @@ def generate() -> str:
             "## Fields that draw a warning",
             paragraph(WARNED),
             _table(("Values", "Control plane", "What happens"), _warning),
+            "## Fields that keep an object from working",
+            paragraph(CLOSING),
+            _table(("What happens",), _closing),
             "## Fields behind a feature gate",
             paragraph(GATED),
             table(("Field", "Gate"), [(code(name), gated[name]) for name in sorted(gated)]),
@@ -73,12 +80,17 @@ def _side(*, by_control_plane: bool) -> str:
 
 def _warning(entry: Entry) -> tuple[str, ...] | None:
     gap = gap_of(entry)
-    if gap is None:
+    if gap is None or gap.closes:
         return None
     values = ", ".join(code(value_text(each)) for each in gap.values) or "Any"
     if gap.only_with:
         values += f", with {code(gap.only_with)}"
     return values, _side(by_control_plane=gap.by_control_plane), sentence(gap.effect)
+
+
+def _closing(entry: Entry) -> tuple[str, ...] | None:
+    gap = gap_of(entry)
+    return (sentence(gap.effect),) if gap is not None and gap.closes else None
 
 
 def _limit(entry: Entry) -> tuple[str, ...] | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
+from podwire.agents.kubelet.core import bandwidth
 from podwire.agents.kubeproxy.core.model import SOURCE_RANGES
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.addon_kinds import (
@@ -51,8 +52,6 @@ _CALICO: Final = ("cni.projectcalico.org/", "qos.projectcalico.org/", "projectca
 _PREFIXES: Final = {
     "Pod": (
         *_CALICO,
-        "kubernetes.io/ingress-bandwidth",
-        "kubernetes.io/egress-bandwidth",
         "k8s.v1.cni.cncf.io/",
         "v1.multus-cni.io/",
     ),
@@ -178,7 +177,11 @@ def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]
             yield f"the annotation {key} has no effect: {problem}"
         if not key.startswith(_PREFIXES.get(kind, ())) or key in _WITHOUT_WARNING:
             continue
-        if key in _OF_BALANCERS:
+        if kind == "Pod" and key in bandwidth.ENFORCED:
+            continue
+        if kind == "Pod" and bandwidth.is_unenforced(key):
+            yield f"the annotation {key} is a limit that is not emulated, so the pod does not start"
+        elif key in _OF_BALANCERS:
             yield f"the annotation {key} has no effect: the Service is not of type LoadBalancer"
         elif problem := network.annotation_problem(kind, key, str(value)):
             yield f"the annotation {key} has no effect: {problem}"

@@ -127,7 +127,7 @@ def test_standard_plugins_that_are_not_emulated_only_warn():
         await node.start("one")
         log = await node.sh("journalctl -u kubelet")
         assert "'firewall' is not emulated" in log
-        assert "'ingressRate' is not emulated" in log
+        assert "rate 1Kbit" in await node.sh("tc qdisc show")
         assert await node.take_calls() == ["ADD sbr netns"]
 
     run(scenario)

@@ -16,7 +16,7 @@ kind: Pod
 metadata:
   name: slow
   annotations:
-    kubernetes.io/egress-bandwidth: 1M
+    k8s.v1.cni.cncf.io/networks: second
     cni.projectcalico.org/ipv4pools: '["default-ipv4-ippool"]'
 spec: {containers: [{name: main, image: nginx}]}
 ---
@@ -66,7 +66,7 @@ def test_flannel() -> None:
             await cluster.apply(INGRESS)
             found = await warnings(cluster)
             assert sorted(found) == ["deny", "site", "slow", "web"]
-            assert "egress-bandwidth" in found["slow"]
+            assert "cncf.io/networks" in found["slow"]
             assert "ipv4pools" in found["slow"]
 
     podwire.run(scenario, time="virtual")

@@ -124,7 +124,9 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
 
 def _qdisc_of(ns: NetNs, device: str) -> Impairment | None:
     queue = ns.devices[device].queue
-    return None if queue is None or queue.qdisc is None else queue.qdisc.link.impairment
+    if queue is None or queue.qdisc is None or queue.qdisc.is_of_pod:
+        return None
+    return queue.qdisc.link.impairment
 
 
 def _qdisc_effect(impairment: Impairment | None) -> str:

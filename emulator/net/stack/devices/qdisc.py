@@ -60,7 +60,11 @@ class TokenBucket(ImpairedLink):
 class Qdisc:
     """A root queueing discipline, with the counters of ``tc -s``."""
 
-    def __init__(self, kind: str, handle: int, link: ImpairedLink) -> None:
+    def __init__(
+        self, kind: str, handle: int, link: ImpairedLink, *, is_of_pod: bool = False
+    ) -> None:
+        """``is_of_pod``: it is the bandwidth limit that a pod was created with, and no fault."""
+        self.is_of_pod = is_of_pod
         self.kind = kind
         self.handle = handle
         self.link = link

@@ -287,3 +287,11 @@ def test_headers_are_set_then_added_then_removed_whatever_their_case(
     request = Request(80, "a.test", "/a", headers=(("A", "1"), ("B", "2"), ("a", "3")))
     headers = filtered(request, filter_of("RequestHeaderModifier", **modifier)).headers
     assert " ".join(map("=".join, headers)) == expected
+
+
+def test_no_broader_route_serves_a_route_with_a_filter_that_may_restrict() -> None:
+    guard = {"type": "ExtensionRef", "extensionRef": {"group": "a.test", "kind": "A", "name": "a"}}
+    guarded = route("admin", rule("web", "/admin", filters=[guard]))
+    table = attached(gateway("edge", listener("http")), route("all", rule("web")), guarded)
+    assert isinstance(Matcher(table).match(GET), Match)
+    assert isinstance(Matcher(table).match(GET._replace(target="/admin/a")), Unmatched)
