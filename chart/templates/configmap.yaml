@@ -1,4 +1,4 @@
-{{- /* The settings that define the cluster.  With others, the first machine would start empty,
+{{- /* The settings that define the cluster.  With others, the first machine would not start,
 and a machine that returns keeps its nodes. */}}
 {{- $name := printf "%s-cluster" .Release.Name }}
 {{- $fixed := dict "network" .Values.network "clusterFile" .Values.clusterFile "etcd.endpoints" (join "," .Values.etcd.endpoints) }}

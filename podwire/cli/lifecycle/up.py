@@ -167,11 +167,11 @@ def _resumed_or_new(given: Request, args: argparse.Namespace) -> tuple[Request, 
             return given, given.spec()
     request = resuming(given, stored)
     try:
-        with name_file_in_errors(args.file):
-            spec = request.spec()
+        return request, request.spec()
     except UsageError as error:
+        with name_file_in_errors(args.file):
+            given.spec()  # its own errors are no reason for --fresh
         raise conflict(directory.path, f"cannot resume with these settings ({error})") from None
-    return request, spec
 
 
 def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
