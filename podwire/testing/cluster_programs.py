@@ -293,6 +293,7 @@ class ClusterPrograms(ClusterObjects):
         pod: str = "",
         node: str = "",
         namespace: str = "default",
+        service_account: str = "",
         may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:
@@ -303,7 +304,9 @@ class ClusterPrograms(ClusterObjects):
 
         By default, each call gets a new pod in ``namespace``, on ``node`` if one is given.  ``pod``
         names one as for ``exec``, or a replica such as ``deployment/web#1``.  A missing pod is
-        created until its last call returns.  ``chaos`` treats it like the pod of a session.
+        created until its last call returns.  ``chaos`` treats it like the pod of a session.  The
+        function has the in-cluster configuration of the pod's account.  A new pod gets
+        ``service_account``, and an existing one must have it.
 
         Raises the function's exception, ``UsageError`` if it is not a coroutine function, and
         ``PodwireError`` if the pod crashes or is deleted before the function returns.  Also raises
@@ -316,12 +319,24 @@ class ClusterPrograms(ClusterObjects):
         bound: Callable[[], Awaitable[T]] = bind_call(function, args)
         wanted = pod or self._free_caller_name(namespace)
         namespace, name = await locate(self._machines, self._api.client, wanted, namespace)
-        provide = functools.partial(self._client_pod, wanted=name, namespace=namespace, node=node)
+        provide = functools.partial(
+            self._client_pod,
+            wanted=name,
+            namespace=namespace,
+            node=node,
+            service_account=service_account,
+        )
         async with self._call_pods.using((namespace, name), provide):
             running = await self._wait(f"pod/{name}", RUNNING, namespace)
             assert running is not None
             if node and running["spec"]["nodeName"] != self._machines.node_name(node):
                 raise UsageError(f"call: pod/{name} exists, but not on {node}; omit pod= or node=")
+            account = running["spec"].get("serviceAccountName")
+            if service_account and account != service_account:
+                raise UsageError(
+                    f"call: pod/{name} exists, but has the service account {account!r}; omit pod= "
+                    "or service_account="
+                )
             watching = self._supervision.watching("call", expected)
             with expecting_retrieval(self._journal), watching as watch:
                 return await call_in_pod(
@@ -356,7 +371,12 @@ class ClusterPrograms(ClusterObjects):
         return History(self._journal, unknown, failed)
 
     async def _client_pod(
-        self, stack: contextlib.AsyncExitStack, wanted: str, namespace: str, node: str
+        self,
+        stack: contextlib.AsyncExitStack,
+        wanted: str,
+        namespace: str,
+        node: str,
+        service_account: str = "",
     ) -> str:
         """Find a session's pod, or create it until ``stack`` closes; return its name."""
         name, run_id = str(wanted), self._machines.run_id
@@ -369,7 +389,7 @@ class ClusterPrograms(ClusterObjects):
                     f"pod={name!r} is the name of a node, but would create a pod that can run on "
                     f"any node; pass node={name!r} instead"
                 )
-            new = self._pod(name, namespace, node or self._chaos.spared_node)
+            new = self._pod(name, namespace, node or self._chaos.spared_node, service_account)
             try:
                 await stack.enter_async_context(new)
             except ApiError as error:
@@ -386,7 +406,7 @@ class ClusterPrograms(ClusterObjects):
                     "another pod=, or omit node="
                 )
             return name
-        return await self._client_pod(stack, f"{name}-{run_id}", namespace, node)
+        return await self._client_pod(stack, f"{name}-{run_id}", namespace, node, service_account)
 
     def network(self, pod: str, *, namespace: str = "default") -> AsyncioNetwork:
         """Return the network of ``pod`` in ``namespace``, for opening sockets inside that pod.
@@ -480,11 +500,16 @@ class ClusterPrograms(ClusterObjects):
             return None
 
     @contextlib.asynccontextmanager
-    async def _pod(self, name: str, namespace: str, node: str) -> AsyncGenerator[None]:
+    async def _pod(
+        self, name: str, namespace: str, node: str, service_account: str = ""
+    ) -> AsyncGenerator[None]:
         """A running pod for a program of this process, which can resolve names."""
         node = await self._prepare_pod(node)
+        pod = program_pod(name, namespace, {LABEL: name}, node)
+        if service_account:
+            pod["spec"]["serviceAccountName"] = service_account
         async with advised(self._api, namespace):
-            await self._api.client.create(PODS, program_pod(name, namespace, {LABEL: name}, node))
+            await self._api.client.create(PODS, pod)
         try:
             await self.wait(f"pod/{name}", namespace=namespace)
             yield

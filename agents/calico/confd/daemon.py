@@ -38,7 +38,7 @@ from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SECRETS, SERVI
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
     from pathlib import Path
 
     from podwire.agents.bird.core.config import BfdOptions, SpeakerConfig, Timers
@@ -125,7 +125,8 @@ class _Confd:
         self._on_config = on_config
         self._informers: SharedInformers | None = None
         # By namespace.
-        self._secrets: dict[str, Informer] = {}
+        # By namespace and name.
+        self._secrets: dict[tuple[str, str], tuple[Informer, asyncio.Task[None]]] = {}
         self._stale = asyncio.Event()
         self._pace = Pace(env.clock.monotonic, max_yield_s=MAX_YIELD_S)
         self._datastore = datastore
@@ -346,33 +347,53 @@ class _Confd:
             self._log_problems((str(error),))
             return None
 
-    async def _follow_secrets(self, namespace: str, group: asyncio.TaskGroup) -> Informer:
-        """Watch Secrets from now on; most clusters have no BGP passwords."""
-        secrets = self._secrets[namespace] = Informer(
-            self._client, SECRETS, namespace=namespace, log=self._env.log
-        )
-        secrets.add_handler(self._changed)
-        group.create_task(secrets.run(), name="confd.secrets")
-        return secrets
+    def _follow_secrets(
+        self, namespace: str, names: Collection[str], group: asyncio.TaskGroup
+    ) -> dict[str, Informer]:
+        """Watch only these Secrets, each by its name, which is all that Calico's Role allows."""
+        for key in [*self._secrets]:
+            if key[0] != namespace or key[1] not in names:
+                self._secrets.pop(key)[1].cancel()
+        for name in names:
+            if (namespace, name) not in self._secrets:
+                informer = Informer(
+                    self._client,
+                    SECRETS,
+                    namespace=namespace,
+                    field_selector=f"metadata.name={name}",
+                    log=self._env.log,
+                )
+                informer.add_handler(self._changed)
+                task = group.create_task(informer.run(), name="confd.secrets")
+                self._secrets[namespace, name] = informer, task
+        return {name: self._secrets[namespace, name][0] for name in names}
 
     async def _read_passwords(
         self, group: asyncio.TaskGroup, plan: BgpPlan, problems: list[str]
     ) -> None:
         wanted = dict.fromkeys(peer.password for peer in plan.peers if peer.password is not None)
-        if not wanted:
-            self._passwords = {}
+        if not (wanted or self._secrets):
             return
         namespace = self._config.namespace()
-        secrets = self._secrets.get(namespace) or await self._follow_secrets(namespace, group)
-        if not await wait_for_event(secrets.synced, SECRETS_WAIT_S):
-            # Keep the known passwords; the informer's first change wakes this task.
-            problems.append(f"Secrets in {namespace} cannot be read yet")
-            self._retry = True
-            return
-        # As upstream, a session whose password is missing has none.
-        found = dict.fromkeys(wanted, "")
+        informers = self._follow_secrets(namespace, [each.name for each in wanted], group)
+        await asyncio.gather(
+            *(wait_for_event(each.synced, SECRETS_WAIT_S) for each in informers.values())
+        )
+        found: dict[Secret, str] = {}
         for secret in wanted:
-            obj = secrets.lister.get(namespace, secret.name)
+            if not informers[secret.name].synced.is_set():
+                # A known password stays, and a session without one waits.
+                if secret in self._passwords:
+                    found[secret] = self._passwords[secret]
+                problems.append(
+                    f"Secret {namespace}/{secret.name} cannot be read yet; check that a Role lets "
+                    "the service account kube-system/calico-node list and watch it"
+                )
+                self._retry = True
+                continue
+            # As upstream, a session whose password is missing has none.
+            found[secret] = ""
+            obj = informers[secret.name].lister.get(namespace, secret.name)
             if obj is None:
                 problems.append(f"no Secret {namespace}/{secret.name}; {_NO_PASSWORD}")
                 continue

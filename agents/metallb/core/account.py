@@ -1,4 +1,4 @@
-"""The service account in kube-system that the speaker uses in clusters with RBAC."""
+"""The service account in kube-system that the speaker uses."""
 
 from __future__ import annotations
 

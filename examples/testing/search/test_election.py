@@ -2,11 +2,13 @@
 
 import asyncio
 import functools
+from pathlib import Path
 
 import pytest
 from election import operator
 
 PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
+ROLE = Path(__file__).with_name("election-role.yaml")
 STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"}}
 
 
@@ -17,8 +19,11 @@ STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"
 async def test_only_the_current_leader_acts(podwire_cluster, checks):
     terms: list[str] = []
     await podwire_cluster.apply(STATUS)
+    await podwire_cluster.apply(ROLE)
     main = functools.partial(operator, terms, checks_expiry=checks)
-    async with podwire_cluster.serve(main, name="operator", replicas=2, kind="StatefulSet"):
+    async with podwire_cluster.serve(
+        main, name="operator", replicas=2, kind="StatefulSet", service_account="operator"
+    ):
         async with podwire_cluster.chaos():
             await asyncio.sleep(15)
         await asyncio.sleep(5)

@@ -234,6 +234,7 @@ def test_a_policy_gives_every_pod_of_a_namespace_a_sidecar(cluster: Podwire) -> 
     kubectl(*run)
 
 
+@pytest.mark.expected_denial("system:node:")
 def test_a_kubelet_can_read_only_the_secrets_of_pods_on_its_node(cluster: Podwire) -> None:
     node = cluster.get("pod", "robot", "-n", "shop")["spec"]["nodeName"]
     for name in ("node-0", "node-1"):
@@ -245,6 +246,7 @@ def test_a_kubelet_can_read_only_the_secrets_of_pods_on_its_node(cluster: Podwir
         assert (done.code == 0) == (name == "node-0"), done.err
 
 
+@pytest.mark.expected_denial("kube-system:coredns")
 def test_system_components_have_the_permissions_they_need(cluster: Podwire) -> None:
     kubectl = cluster.kubectl
     kubectl("rollout", "status", "deployment/coredns", "-n", "kube-system", "--timeout=60s")

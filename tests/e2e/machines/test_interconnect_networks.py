@@ -14,6 +14,7 @@ from podwire.cluster.multihost.interconnect.stand_ins import RESERVED_FILES
 from tests.support.builders import pod, service
 from tests.support.harness import RESPONSE_TIMEOUT_S, wait_for
 from tests.support.machines import Host, Hosts
+from tests.support.networks.bgp_passwords import password_role
 from tests.support.other_packages import metadata_of
 from tests.support.paths import ROOT
 
@@ -130,6 +131,7 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None
     create(
         a,
         {"apiVersion": "v1", "kind": "Secret", "metadata": secret, "stringData": {"mesh": "x"}},
+        *password_role("bgp"),
         {
             "apiVersion": "crd.projectcalico.org/v1",
             "kind": "BGPConfiguration",

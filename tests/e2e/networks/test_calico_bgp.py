@@ -11,6 +11,7 @@ import pytest
 from tests.support.bgp import bgp_peers
 from tests.support.harness import wait_for
 from tests.support.loopback import OWN_PREFIX
+from tests.support.networks.bgp_passwords import password_role
 from tests.support.networks.calico_e2e import (
     ADDRESS,
     Calico,
@@ -297,6 +298,8 @@ def test_a_password_from_a_secret_admits_only_peers_that_have_it(
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "bgp"}}
     cluster.apply({**secret, "metadata": {"name": "bgp", "namespace": "kube-system"},
                    "stringData": {"router": "s3cret"}})  # fmt: skip
+    for obj in password_role("bgp"):
+        cluster.apply(obj)
     reference = {"secretKeyRef": {"name": "bgp", "key": "router"}}
     spec = {"peerIP": ROUTER_IP, "asNumber": 65001, "password": reference}
     meshed = mesh("a", *NODES)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 TESTS = """
     import asyncio, logging, os, pytest
     from podwire.emulator.base.text.printable import printable
+    from podwire.emulator.base.traceback_log import record_denial
     from podwire.cluster.supervisor.process import run_component
     from podwire.emulator.net.sim.world import simulate
 
@@ -44,6 +45,13 @@ TESTS = """
     def test_another():
         simulate(log_bug)
 
+    def test_denial():
+        record_denial("kube-proxy cannot list services")
+
+    @pytest.mark.expected_denial("kube-proxy")
+    def test_expected_denial():
+        record_denial("kube-proxy cannot list services")
+
     def test_application():
         try:
             printable(None)
@@ -55,7 +63,7 @@ TESTS = """
 def test_only_unexpected_tracebacks_of_components_fail_a_test(tmp_path: Path) -> None:
     _, out = run_plain_pytest(tmp_path, {"test_it.py": TESTS}, "-p", "tests.support.tracebacks")
     failed = re.findall(r"^FAILED test_it.py::test_(\w+)", out, re.MULTILINE)
-    assert failed == ["virtual", "callback", "process", "another"], out
+    assert failed == ["virtual", "callback", "process", "another", "denial"], out
     assert out.count("If the test provokes it") >= len(failed)
-    assert "2 passed" in out
+    assert "3 passed" in out
     assert "etcd: crashed\nTraceback" in out

@@ -7,13 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.apiserver.rbac import gate
+from podwire.emulator.kube.client.denials import recent_denials
 
 if TYPE_CHECKING:
     from podwire import Cluster
-    from podwire.agents.apiserver.config import UserInfo
-    from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.kube.apimachinery.status import StatusError
 
 WORKLOADS = """
 apiVersion: v1
@@ -99,25 +96,9 @@ spec: {podSelector: {matchLabels: {app: web}}, ingress: [{ports: [{port: 80}]}]}
 """
 
 
-@pytest.fixture
-def refused(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Collect the requests that were denied."""
-    found: list[str] = []
-    make = gate.forbidden_error
-
-    def noting(user: UserInfo, asked: Attributes, reason: str = "") -> StatusError:
-        found.append(f"{user.name}: {asked.what} {asked.name}")
-        return make(user, asked, reason)
-
-    monkeypatch.setattr(gate, "forbidden_error", noting)
-    return found
-
-
 @pytest.mark.slow
-@pytest.mark.podwire(time="virtual", nodes=2, network="weave", rbac=True)
-async def test_system_components_have_the_permissions_they_need(
-    podwire_cluster: Cluster, refused: list[str]
-) -> None:
+@pytest.mark.podwire(time="virtual", nodes=2, network="weave")
+async def test_system_components_have_the_permissions_they_need(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await cluster.apply(WORKLOADS)
     for name in ("deployment/web", "statefulset/db", "daemonset/agent"):
@@ -126,4 +107,4 @@ async def test_system_components_have_the_permissions_they_need(
     await cluster.delete("node/node-1")
     await cluster.delete("namespace/shop")
     await cluster.wait("namespace/shop", "delete")
-    assert refused == []
+    assert await recent_denials(cluster._api.client) == []

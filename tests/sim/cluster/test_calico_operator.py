@@ -15,6 +15,7 @@ from tests.support.cluster.operator_manifests import (
     operator_pod,
     resource,
 )
+from tests.support.networks.bgp_passwords import password_role
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -112,7 +113,7 @@ async def test_an_installation_decides_the_pool_the_tunnel_and_the_mtu(
     await until_notes(cluster)
 
 
-@cluster_of(system_pods=True, rbac=False)
+@cluster_of(system_pods=True)
 async def test_later_edits_apply_while_the_operator_runs(cluster: Cluster) -> None:
     await start_operator(cluster)
     await cluster.apply(installation())
@@ -145,6 +146,7 @@ async def test_later_edits_apply_while_the_operator_runs(cluster: Cluster) -> No
     await sh(
         cluster, f"kubectl -n {SYSTEM} create secret generic bgp --from-literal=password=sesame"
     )
+    await cluster.apply(password_role("bgp", namespace=SYSTEM))
     await cluster.apply({**configuration, "metadata": {"name": "default"}, "spec": spec})
     await cluster.until(
         lambda: sh(cluster, "cat /etc/calico/confd/config/bird.cfg"), lambda x: "sesame" in x

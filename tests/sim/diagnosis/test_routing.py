@@ -12,6 +12,7 @@ import pytest
 import podwire
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import set_scene, sh
+from tests.support.networks.bgp_passwords import password_role
 
 if TYPE_CHECKING:
     from podwire import Cluster, Finding
@@ -192,6 +193,7 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
 
     secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"key": "word"}}
     await cluster.apply({**secret, "metadata": {"name": "bgp", "namespace": "kube-system"}})
+    await cluster.apply(password_role("bgp", "gone"))
     present, absent = ({"secretKeyRef": {"name": name, "key": "key"}} for name in ("bgp", "gone"))
     first = {"node": "node-1", "peerIP": "172.17.4.201"}
     await apply("BGPPeer", "to-0", **first, asNumber=64512, password=present)

@@ -1,9 +1,8 @@
 """Distinguishes the writes of users from those of the cluster's own programs.
 
-A user name is not enough: without RBAC all programs of a node share one, a user may run kubectl
-with a kubelet's credentials, and a daemon that was installed from a manifest has any service
-account.  So the program counts first.  A client can pretend to be another one; the journal is an
-aid to diagnosis, and no audit log.
+A user name is not enough: a user may run kubectl with a kubelet's credentials, and a daemon that
+was installed from a manifest has any service account.  So the program counts first.  A client can
+pretend to be another one; the journal is an aid to diagnosis, and no audit log.
 """
 
 from __future__ import annotations

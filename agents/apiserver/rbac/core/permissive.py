@@ -1,4 +1,4 @@
-"""The binding that is all there is to a cluster without RBAC, and when a cluster has it."""
+"""Decides whether a cluster has the binding that lets every authenticated user do everything."""
 
 from __future__ import annotations
 

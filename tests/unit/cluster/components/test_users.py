@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pytest
+
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
 from podwire.cluster.components.control_plane_process import controlplane_config
 from podwire.cluster.components.nodes import node_config, nodes_of
@@ -23,21 +25,15 @@ class NoAccounts:
         return None
 
 
-def test_node_components_are_separate_users_with_rbac(tmp_path: Path) -> None:
+@pytest.mark.parametrize("rbac", [True, False])
+def test_node_components_are_separate_users(tmp_path: Path, rbac: bool) -> None:
     names = ("kubernetes-admin", "system:kube-controller-manager", "system:kube-scheduler", NODE,
              "kube-apiserver-kubelet-client")  # fmt: skip
     users = make_tokens(tmp_path / "tokens.csv", [(name, ()) for name in names])
     (tmp_path / "ca.crt").write_text("")
     credentials = Credentials(tmp_path, users)
-    spec = load_spec("{network: calico, nodes: 1}")
-    plan = make_plan(spec, tmp_path, 40)
     shared = credentials.token(NODE)
-    config = node_config(plan, plan.nodes[0], credentials, nodes_of(plan))
-    assert not config.has_rbac
-    assert {config.kubeconfig.token, config.kubeconfig_of("kube-proxy").token} == {shared}
-    assert controlplane_config(plan, credentials).apiserver.tokens[shared].groups == ()
-
-    plan = make_plan(load_spec("{network: calico, nodes: 1, rbac: true}"), tmp_path, 40)
+    plan = make_plan(load_spec("{network: calico, nodes: 1}", rbac=rbac), tmp_path, 40)
     config = node_config(plan, plan.nodes[0], credentials, nodes_of(plan))
     server = controlplane_config(plan, credentials).apiserver
     tokens = ComponentTokens(server.component_key, NoAccounts())
@@ -47,5 +43,5 @@ def test_node_components_are_separate_users_with_rbac(tmp_path: Path) -> None:
         "system:node:node-0", "system:kube-proxy", "system:serviceaccount:kube-system:calico-node",
     ]  # fmt: skip
     assert [*server.accounts] == ["calico-node", "metallb-speaker"]
-    # A node that is not configured for RBAC has this token.
+    # A hub has this token.
     assert server.tokens[shared].groups == ("system:masters",)

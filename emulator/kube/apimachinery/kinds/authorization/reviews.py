@@ -17,8 +17,7 @@ def _set_defaults(obj: Object) -> None:
 
 
 def _review(_: Object, __: User) -> Object:
-    """Without RBAC every authenticated user may do everything."""
-    return {"allowed": True}
+    raise AssertionError("the API server's authorizer replaces this function")
 
 
 ACCESS: Final = Strategy(set_defaults=_set_defaults, review=_review)
