@@ -12,7 +12,7 @@ from podwire.agents.cni.errors import CniError, missing_plugin
 from podwire.agents.cni.result import AddressConf, CniResult, Interface, RouteConf
 from podwire.emulator.net.addr import format_mac, ip_version, parse_address
 from podwire.emulator.userland.shell.context import Buffer, Pipe
-from podwire.emulator.userland.shell.run import is_script, run_command
+from podwire.emulator.userland.shell.run import is_script, run_command, script_line
 
 if TYPE_CHECKING:
     import logging
@@ -59,7 +59,7 @@ async def run_program(
     timeout_s = TIMEOUT_S if has_netns else CLEANUP_TIMEOUT_S
     try:
         async with asyncio.timeout(timeout_s):
-            status = await run_command(context, [path])
+            status = await run_command(context, script_line(context, [path]))
     except TimeoutError:
         raise CniError(f"{path} was killed after {timeout_s:g} s") from None
     finally:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
-from podwire.agents.kubelet.core.real_pods import check_not_root, groups_of
+from podwire.agents.kubelet.core.real_pods import check_not_root
 from podwire.agents.kubelet.core.sysctls import credentials_of
 from podwire.agents.kubelet.core.texts import start_failed
 from podwire.agents.kubelet.sandbox import network_of
@@ -20,7 +20,7 @@ from podwire.emulator.userland.dns.resolver import Resolver
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import Command, Pipe, ShellContext
 from podwire.emulator.userland.shell.processes import JoinedProcesses, Processes
-from podwire.emulator.userland.shell.run import base_name, is_script, run_command
+from podwire.emulator.userland.shell.run import base_name, is_denied, is_script, run_command
 from podwire.emulator.userland.workloads.context import ContainerContext
 
 if TYPE_CHECKING:
@@ -261,7 +261,7 @@ class Container:
             context = self._context()
             context.argv, context.env = tuple(argv), ctx.env
             context.stdin, context.stdout, context.stderr = ctx.stdin, ctx.stdout, ctx.stderr
-            context.cwd = ctx.cwd
+            context.cwd, self.files.umask = ctx.cwd, ctx.umask
             if ctx.is_first:
                 self.processes.handle_first = self._handle_signal
             else:
@@ -273,7 +273,7 @@ class Container:
     def program(self) -> Program | None:
         """The native program of the command line; None when it is a command of the shell.
 
-        Raises ContainerStartError if the image has neither.
+        Raises ContainerStartError if the image has neither, or its user may not run it.
         """
         word = self.argv[0] if self.argv else ""
         name = base_name(word)
@@ -282,6 +282,8 @@ class Container:
             return native
         if not self.can_execute(word):
             raise ContainerStartError(start_failed(word))
+        if "/" in word and is_denied(self.files, posixpath.join(self._directory, word)):
+            raise ContainerStartError(start_failed(word, "permission denied"))
         return None
 
     async def start(self) -> None:
@@ -326,8 +328,7 @@ class Container:
             self._close()
 
     def _owner(self) -> Owner:
-        processes, security = self.processes, self.spec.security
-        uid, gid = (int(security.get(key) or 0) for key in ("runAsUser", "runAsGroup"))
+        processes, uid, gid = self.processes, self.files.user.uid, self.files.user.groups[0]
         return Owner(base_name(self.argv[0]), processes.first_pid, processes.running, uid, gid)
 
     def _close(self) -> None:
@@ -418,8 +419,8 @@ class Container:
             tty=tty,
             processes=self.processes,
             cwd=self._directory,
-            uid=int(self.spec.security.get("runAsUser") or 0),
-            groups=(int(self.spec.security.get("runAsGroup") or 0), *groups_of(self.spec)),
+            uid=self.files.user.uid,
+            groups=self.files.user.groups,
             warn=self.warn if self.spec.security.get("privileged") else None,
             may_set_sysctls=bool(self.spec.security.get("privileged")),
             log=self.role.log,

@@ -32,6 +32,12 @@ from podwire.agents.kubelet.core.volumes import (
     volume_sources,
     with_mounted_volumes,
 )
+from podwire.agents.kubelet.file_permissions import (
+    apply_volume_permissions,
+    root_permissions,
+    user_in,
+    with_home,
+)
 from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.local_path import points_into
@@ -306,7 +312,7 @@ class PodContent:
             pod,
             spec,
             self._config,
-            image_env=image.env,
+            image_env=with_home(spec, image),
             services=self._services.list(),
             lookup=lambda kind, name: objects.get((kind, name)),
             hostname=sandbox.hostname,
@@ -343,14 +349,18 @@ class PodContent:
         first = "\0".join((*argv, "")).encode
         if target is not None:
             first = functools.partial(target.read, "/proc/1/cmdline")
+        permissions = root_permissions(spec, image)
+        special = (path for path, each in permissions.items() if each.is_dir)
         root = MemoryFiles(
             self._clock.time,
             files=files,
             generated={"/proc/1/cmdline": first},
-            directories=(*_DIRECTORIES, image.working_dir, spec.working_dir or "/"),
+            directories=(*_DIRECTORIES, *special, image.working_dir, spec.working_dir or "/"),
             disk=self._config.state_dir,
             writable=(*writable, *image.volumes) if spec.read_only_root else None,
+            user=user_in(spec, image),
         )
+        root.permissions = permissions
         if target is not None:
             root.mount("/proc/1/root", target)
             for path, mounted, sub_path, read_only in target.mounts():
@@ -358,8 +368,6 @@ class PodContent:
         if spec.name in roots:
             roots[spec.name].clear()
         roots[spec.name] = root
-        user, group = (int(spec.security.get(key) or 0) for key in ("runAsUser", "runAsGroup"))
-        root.user = (user, group)
         volumes = self._pod_volumes(pod, sandbox)
         protected = read_only_claims(pod, lambda *key: self._objects.get(pod.uid, {}).get(key))
         for mount, sub_path in zip(spec.mounts, sub_paths, strict=True):
@@ -386,13 +394,10 @@ class PodContent:
         volumes = self._volumes.setdefault(pod.uid, {})
         if len(volumes) == len(self._mounted.get(pod.uid, ())):
             return volumes
-        group = (pod.obj["spec"].get("securityContext") or {}).get("fsGroup")
         for name, volume in self._build(pod, sandbox.ips).items():
             if name not in volumes:
                 files = self._kept(volume.directory) if volume.directory else self._made(volume)
-                if group and not files.host_path:
-                    # New files get the directory's group.
-                    files.group, files.directory_mode = int(group), 0o2777
+                apply_volume_permissions(files, pod, name, volume)
                 volumes[name] = files
         return volumes
 
@@ -411,9 +416,7 @@ class PodContent:
         files.directory_mode, files.is_tmpfs = 0o777, volume.in_memory
         if volume.in_memory:
             files.capacity = volume.size_limit
-        if volume.read_only:
-            files.mode, files.is_from_api = volume.mode, True
-            files.modes = {normalize(path): mode for path, mode in volume.modes}
+        files.is_from_api = volume.read_only
         return files
 
     def _kept(self, directory: str) -> MemoryFiles:

@@ -23,7 +23,7 @@ class Files(Protocol):
 
     ``read`` returns a whole file, if it is not too large for that.
     Raises the usual OS errors: FileNotFoundError, IsADirectoryError, NotADirectoryError,
-    PermissionError (read-only), OSError ENOSPC.
+    PermissionError, OSError EROFS and ENOSPC.
     """
 
     def read(self, path: str) -> bytes: ...
@@ -43,6 +43,10 @@ class Files(Protocol):
     def exists(self, path: str) -> bool: ...
 
     def mtime(self, path: str) -> float: ...
+
+    def check_access(self, path: str, wanted: int = 0) -> None: ...
+
+    def owner_of(self, path: str) -> tuple[int, int]: ...
 
     def mode_of(self, path: str) -> int: ...
 

@@ -119,12 +119,12 @@ def network_not_ready(cause: str) -> str:
     )
 
 
-def start_failed(command: str) -> str:
-    """The runtime's error for a program that is not in the image."""
+def start_failed(command: str, cause: str = "executable file not found in $PATH") -> str:
+    """The runtime's error for a program that cannot start, by default as it is not in the image."""
     return (
         "failed to create containerd task: failed to create shim task: OCI runtime create failed: "
         "runc create failed: unable to start container process: error during container init: "
-        f'exec: "{command}": executable file not found in $PATH: unknown'
+        f'exec: "{command}": {cause}: unknown'
     )
 
 

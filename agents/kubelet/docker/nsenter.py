@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.permissions import ROOT
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ def _in_container(inner: ShellContext, found: Found, kind: str) -> ShellContext:
         inner = replace(
             inner,
             commands=container.commands(),
-            files=container.files,
+            files=container.files.as_user(ROOT),
             style=container.image.style or inner.style,
             cwd="/",
             prompts=("", ""),

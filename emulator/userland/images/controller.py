@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import (
     ETC_FILES,
@@ -51,6 +52,8 @@ IMAGE: Final = Image(
     entrypoint=("/nginx-ingress-controller",),
     exposed_ports=("80/tcp", "443/tcp"),
     files={**ETC_FILES, "/etc/nginx/mime.types": DEFAULT_FILES["/etc/nginx/mime.types"]},
+    # Upstream's manifests run it as user 101, and OpenShift as any other.
+    permissions=dict.fromkeys(("/etc/nginx", "/etc/ingress-controller"), directory(0o777, 101, 82)),
     at_tag=_at_tag,
     summary="an Ingress controller: hosts, paths, TLS, rewrites",
 )

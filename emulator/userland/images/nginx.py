@@ -10,6 +10,8 @@ from podwire.emulator.userland.nginx.default_site import DOCUMENT_ROOT
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, USERS
 from podwire.emulator.userland.nginx.pages import LATEST, page_time, sorry_page, welcome_page
 from podwire.emulator.userland.nginx.programs import COMMAND, ENTRYPOINT, container_program
+from podwire.emulator.userland.nginx.runtime_files import CACHE
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DISTRIBUTIONS,
     ETC_FILES,
@@ -68,6 +70,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     style="gnu",
     files={**ETC_FILES, **USERS, **DEFAULT_FILES},
+    permissions={CACHE: directory()},
     at_tag=_at_tag,
     summary="a web server and proxy that reads mounted configuration",
 )

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from podwire.emulator.userland.redis.programs import commands, full_version, server_program
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DISTRIBUTIONS,
     ETC_FILES,
@@ -58,6 +59,7 @@ IMAGE: Final = Image(
     volumes=("/data",),
     style="gnu",
     files=ETC_FILES,
+    permissions={"/data": directory(0o755, 999, 999)},
     at_tag=_at_tag,
     summary="a Redis server with replication, and redis-cli",
 )

@@ -29,6 +29,7 @@ from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, ERROR_LOG, Ngi
 from podwire.emulator.userland.nginx.core.variables import Request
 from podwire.emulator.userland.nginx.lookups import upstream_group
 from podwire.emulator.userland.nginx.pages import error_time
+from podwire.emulator.userland.nginx.runtime_files import configured_paths
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
     EmptyReplyError,
@@ -98,6 +99,7 @@ class ConfiguredSite:
         self.addresses = [(each.host, each.port) for each in site.config.sockets]
         self.max_line_bytes = site.max_line_bytes()
         self.shutdown_timeout_s = site.shutdown_timeout_s()
+        self.runtime_paths = configured_paths(site.config)
         self.ipv6_only = {*self.addresses} - site.config.dual_stack
         secure = {each.port for each in site.config.secure}
         self.secure = [each for each in self.addresses if each[1] in secure]

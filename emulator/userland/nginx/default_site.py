@@ -17,6 +17,7 @@ from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.request_head import BAD_HOST
 from podwire.emulator.userland.nginx.core.response import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
+from podwire.emulator.userland.shell.permissions import READ
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.web_site import log_time, path_of, type_of
 
@@ -84,7 +85,10 @@ class DefaultSite:
             location = f"http://{head.values.get('host', 'localhost')}{path}/"
             return self._page(head, 301, ("Location", location)), ""
         try:
+            files.check_access(target, READ)
             size, modified = files.size(target), int(files.mtime(target))
+        except PermissionError:
+            return self._page(head, 403), f'open() "{target}" failed (13: Permission denied)'
         except OSError:
             directory, name = posixpath.split(target)
             if name == "index.html" and files.is_dir(directory):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.nginx.runtime_files import TEMPORARY_PATHS
 from podwire.emulator.userland.workloads.image import File
 
 _MIME_TYPES: Final = """\
@@ -156,6 +157,16 @@ DEFAULT_FILES: Final = {
     "/etc/nginx/mime.types": File(_MIME_TYPES.encode()),
     DEFAULT_SERVER: File(_DEFAULT_CONF.encode()),
 }
+_TEMPORARY_PATHS: Final = "".join(
+    f"    {directive} /tmp/{name};\n" for directive, name in TEMPORARY_PATHS.items()
+)
+# The nginx.conf of nginx-unprivileged, which writes only to /tmp.
+UNPRIVILEGED_CONFIG: Final = File(
+    _NGINX_CONF.replace("user  nginx;\n", "")
+    .replace("/run/nginx.pid", "/tmp/nginx.pid")
+    .replace("http {\n", f"http {{\n{_TEMPORARY_PATHS}")
+    .encode()
+)
 # The image's users, one of whom the directive ``user`` must name.
 USERS: Final = {
     "/etc/passwd": File(

@@ -14,8 +14,14 @@ from podwire.emulator.base import linux
 from podwire.emulator.net.aio.stack_http import MAX_LINE_BYTES
 from podwire.emulator.userland.nginx.connections import ClientConnections
 from podwire.emulator.userland.nginx.default_site import DefaultSite
-from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, DEFAULT_SERVER, with_ipv6
+from podwire.emulator.userland.nginx.image_files import (
+    DEFAULT_FILES,
+    DEFAULT_SERVER,
+    UNPRIVILEGED_CONFIG,
+    with_ipv6,
+)
 from podwire.emulator.userland.nginx.pages import error_time, numbers_of
+from podwire.emulator.userland.nginx.runtime_files import startup_error
 from podwire.emulator.userland.workloads.httpd import HttpService
 
 if TYPE_CHECKING:
@@ -114,6 +120,7 @@ class Master:
         ctx = self.ctx
         site: DefaultSite | ConfiguredSite
         tls: dict[tuple[str, int], ssl.SSLContext] = {}
+        paths: dict[str, str] = {}
         if self._config == CONFIG and not self._extra and _is_default(ctx.files):
             site = DefaultSite(ctx, self._version)
             has_entrypoint = numbers_of(self._version) >= ENTRYPOINT_SINCE
@@ -127,6 +134,11 @@ class Master:
                 return False
             site, addresses, ipv6_only = found, found.addresses, found.ipv6_only
             tls = {each: self._tls_at(each) for each in found.secure}
+            paths = found.runtime_paths
+        is_starting = self.running.get(ctx.files) is not self
+        if is_starting and (problem := startup_error(ctx.files, paths)):
+            self._emergency(problem)
+            return False
         try:
             await self._service.listen(addresses, tls, ipv6_only)
         except OSError as error:
@@ -158,9 +170,6 @@ class Master:
     async def run(self) -> int:
         """Serve until stopped by the container or ``nginx -s``."""
         files = self.ctx.files
-        if problem := _startup_error(files):
-            self._emergency(problem)
-            return 1
         try:
             if not await self.load():
                 return 1
@@ -196,28 +205,12 @@ class Master:
         files = self.ctx.files
         if numbers_of(self._version) < NOTICES_SINCE or files.is_dir(LOGS):
             return
-        if self._config == CONFIG and files.read(CONFIG) == DEFAULT_FILES[CONFIG].data:
+        packaged = (DEFAULT_FILES[CONFIG].data, UNPRIVILEGED_CONFIG.data)
+        if self._config == CONFIG and files.read(CONFIG) in packaged:
             begin = f"{error_time(self.ctx.clock.time())} [notice] 1#1:"
             for line in ('using the "epoll" event method', f"nginx/{self._version}"):
                 self.ctx.print_error(f"{begin} {line}")
             self.ctx.print_error(f"{begin} start worker processes")
-
-
-def _startup_error(files: Files) -> str:
-    """Why nginx cannot start in a read-only file system; empty if it can.
-
-    With /tmp, where the unprivileged image writes, it needs no other directory.
-    """
-    read_only = files.is_read_only
-    if not read_only("/tmp"):
-        return ""
-    if read_only("/var/cache/nginx"):
-        call = 'mkdir() "/var/cache/nginx/client_temp"'
-    elif read_only("/run") and read_only("/var/run"):
-        call = 'open() "/run/nginx.pid"'
-    else:
-        return ""
-    return f"{call} failed ({linux.EROFS}: {linux.strerror(linux.EROFS)})"
 
 
 def _is_default(files: Files) -> bool:

@@ -12,6 +12,7 @@ from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.userland.program_io import ByteSink
 from podwire.emulator.userland.program_io import Files as ProgramFiles
+from podwire.emulator.userland.shell.permissions import DEFAULT_UMASK
 from podwire.emulator.userland.shell.processes import Processes
 
 if TYPE_CHECKING:
@@ -43,13 +44,25 @@ END_OF_INPUT = "\x04"
 class Files(ProgramFiles, Protocol):
     """A file system as commands use it; ``files.py`` and ``disk_files.py`` implement it."""
 
+    def write(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        append: bool = False,
+        umask: int | None = None,
+        is_open: bool = False,
+    ) -> None: ...
+
+    def make_dir(self, path: str, *, umask: int | None = None) -> None: ...
+
+    def for_rename(self, source: str, target: str) -> Files | None: ...
+
     def remove(self, path: str) -> None: ...
 
     def remove_dir(self, path: str) -> None: ...
 
     def set_mtime(self, path: str, mtime: float) -> None: ...
-
-    def owner_of(self, path: str) -> tuple[int, int]: ...
 
     def set_owner(self, path: str, owner: tuple[int, int]) -> None: ...
 
@@ -231,6 +244,7 @@ class ShellContext:
     # Of a container that does not run as root: the numbers of its user and groups.
     uid: int = 0
     groups: tuple[int, ...] = (0,)
+    umask: int = DEFAULT_UMASK
     # Of a privileged container: records an Event for a sysctl that is not emulated, which is then
     # no error, so that init containers succeed.
     warn: Callable[[str], None] | None = None

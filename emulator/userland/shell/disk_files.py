@@ -4,12 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import os
+import posixpath
 import stat
 import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, normalize
+from podwire.emulator.userland.shell.permissions import (
+    DEFAULT_UMASK,
+    EXECUTE,
+    ROOT,
+    Permissions,
+    after_chown,
+    directory,
+    executable_if_script,
+)
+from podwire.emulator.userland.shell.stored_permissions import FILE_NAME, StoredPermissions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -49,11 +60,11 @@ class DiskFiles:
         """
         self._virtual_clock = virtual_clock
         self._root = root
+        self._resolved_root = root.resolve()
         # The truth value of a lazy mapping, such as /proc/sys, would list all of its files.
         self._generated: Mapping[str, Callable[[], bytes]] = {} if generated is None else generated
         self._on_write = on_write
-        self._modes: dict[str, int] = {}
-        self._owners: dict[str, tuple[int, int]] = {}
+        self._permissions = StoredPermissions(root)
 
     def _path(self, path: str) -> Path:
         name = normalize(path)
@@ -62,7 +73,7 @@ class DiskFiles:
             name = name.removeprefix("/var")
         target = self._root / name.lstrip("/")
         # A symbolic link must not lead out of the root.
-        if not target.resolve().is_relative_to(self._root.resolve()):
+        if not target.resolve().is_relative_to(self._resolved_root):
             raise linux.error(linux.EACCES, path=path)
         return target
 
@@ -97,7 +108,15 @@ class DiskFiles:
             found = self._path(path).stat()
         return DIRECTORY_BYTES if stat.S_ISDIR(found.st_mode) else found.st_size
 
-    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+    def write(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        append: bool = False,
+        umask: int | None = None,
+        is_open: bool = False,
+    ) -> None:
         """Replace or extend a file; its directory must exist."""
         name = normalize(path)
         if name in DEVICES:
@@ -108,8 +127,13 @@ class DiskFiles:
             if not self._on_write(name, data):
                 raise linux.error(linux.EINVAL, path=path)
             return
-        with _errors_at(path), self._path(path).open("ab" if append else "wb") as file:
-            file.write(data)
+        with _errors_at(path):
+            target = self._path(path)
+            is_new = not target.exists()
+            with target.open("ab" if append else "wb") as file:
+                if is_new:
+                    self._own(name, umask, is_dir=False)
+                file.write(data)
         self._stamp(path)
 
     def remove(self, path: str) -> None:
@@ -118,11 +142,18 @@ class DiskFiles:
             self._path(path).unlink()
         self._forget(path)
 
-    def make_dir(self, path: str) -> None:
+    def make_dir(self, path: str, *, umask: int | None = None) -> None:
         """Make a directory; its parent must exist."""
         with _errors_at(path):
             self._path(path).mkdir()
+            self._own(normalize(path), umask, is_dir=True)
         self._stamp(path)
+
+    def _own(self, name: str, umask: int | None, *, is_dir: bool) -> None:
+        """Record the permissions of a new file or directory."""
+        parent = self._permissions.get(posixpath.dirname(name), directory())
+        umask = DEFAULT_UMASK if umask is None else umask
+        self._permissions[name] = ROOT.created(parent, umask, is_dir=is_dir)
 
     def _stamp(self, path: str) -> None:
         if self._virtual_clock is not None:
@@ -139,8 +170,7 @@ class DiskFiles:
 
     def _forget(self, path: str) -> None:
         """The next file of that name is a new one."""
-        self._modes.pop(normalize(path), None)
-        self._owners.pop(normalize(path), None)
+        self._permissions.pop(normalize(path), None)
 
     def listdir(self, path: str) -> list[str]:
         """The names in a directory, sorted."""
@@ -151,7 +181,8 @@ class DiskFiles:
             if name.startswith(prefix)
         }
         try:
-            return sorted(made | {each.name for each in self._path(path).iterdir()})
+            stored = {each.name for each in self._path(path).iterdir()}
+            return sorted(made | stored - ({FILE_NAME} if prefix == "/" else set()))
         except OSError as error:
             if made:
                 return sorted(made)
@@ -172,21 +203,44 @@ class DiskFiles:
             or (self.is_dir(path))
         )
 
+    def _permissions_of(self, path: str) -> Permissions:
+        name = normalize(path)
+        if (recorded := self._permissions.get(name)) is not None:
+            return recorded
+        if self.is_dir(path):
+            return directory(0o1777 if name == "/tmp" else 0o755)
+        beginning = self.read_part(path, 0, 2) if self._path(path).is_file() else b""
+        return Permissions(executable_if_script(0o644, beginning))
+
+    def check_access(self, path: str, wanted: int = 0) -> None:
+        """Raise OSError unless a path exists, and root has the ``wanted`` permissions."""
+        if not self.exists(path):
+            raise linux.error(linux.ENOENT, path=path)
+        if wanted & EXECUTE and not ROOT.may(wanted, self._permissions_of(path)):
+            raise linux.error(linux.EACCES, path=path)
+
+    def for_rename(self, source: str, target: str) -> DiskFiles:
+        """Return these files: root may rename everything."""
+        return self
+
     def mode_of(self, path: str) -> int:
-        """The permissions; no emulated program minds them."""
-        return self._modes.get(normalize(path), 0o755 if self.is_dir(path) else 0o644)
+        """The permission bits."""
+        return self._permissions_of(path).mode
 
     def set_mode(self, path: str, mode: int) -> None:
-        """Change the permissions, as long as the node runs; those of the host's file stay."""
-        self._modes[normalize(path)] = mode
+        """Change the permissions; those of the host's file stay."""
+        with _errors_at(path):
+            self._permissions[normalize(path)] = self._permissions_of(path)._replace(mode=mode)
 
     def owner_of(self, path: str) -> tuple[int, int]:
-        """Root, or who has got it since the node started."""
-        return self._owners.get(normalize(path), (0, 0))
+        """The numbers of its user and group."""
+        recorded = self._permissions.get(normalize(path))
+        return (0, 0) if recorded is None else (recorded.uid, recorded.gid)
 
     def set_owner(self, path: str, owner: tuple[int, int]) -> None:
-        """Give it to another user and group, as long as the node runs."""
-        self._owners[normalize(path)] = owner
+        """Give it to another user and group."""
+        with _errors_at(path):
+            self._permissions[normalize(path)] = after_chown(self._permissions_of(path), *owner)
 
     def is_mount(self, path: str) -> bool:
         """Never."""

@@ -1,6 +1,7 @@
 """File systems of pods: in memory, but for large files; those of nodes are in ``disk_files.py``.
 
 Both take absolute paths and raise the errors of a real file system.  There are no symbolic links.
+A container's file system checks each operation against the permissions of its ``user``.
 """
 
 from __future__ import annotations
@@ -13,9 +14,20 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+from podwire.emulator.userland.shell.permissions import (
+    DEFAULT_UMASK,
+    EXECUTE,
+    READ,
+    ROOT,
+    WRITE,
+    Identity,
+    Permissions,
+    after_chown,
+    executable_if_script,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, MutableMapping
     from pathlib import Path
 
     Content = bytes | bytearray | LargeFile
@@ -70,18 +82,20 @@ class MemoryFiles:
     A volume is a separate MemoryFiles that is mounted into containers.
     """
 
-    # Permissions, which are shown, and count for real programs only: those of all files, and those
-    # that some have of their own.  Of a volume: whether it comes from the API server, where real
-    # programs may not write; whether it is a tmpfs; and its copy for them.
+    # The modes of files, of the top directory and of other directories, and the group of all,
+    # unless they have an entry in ``permissions``.
     mode = 0o644
     directory_mode = 0o755
+    subdirectory_mode = 0o755
+    group = 0
+    # Of a volume: whether it comes from the API server, where real programs may not write, and
+    # whether it is a tmpfs.
     is_from_api = False
     is_tmpfs = False
     # The size of a tmpfs in bytes; 0 if only the general limits apply.
     capacity = 0
-    # The user and group that make files through it, and the group of all files of a volume.
-    user = (0, 0)
-    group = 0
+    # The umask of programs that are not commands of the shell.
+    umask = DEFAULT_UMASK
     # What a volume is for real programs: this path of the machine, if the cluster's user allows it.
     host_path = ""
     copy: DirectoryCopy | None = None
@@ -97,19 +111,21 @@ class MemoryFiles:
         disk: Path | None = None,
         disk_limit: int = DISK_FILES_LIMIT_BYTES,
         writable: Iterable[str] | None = None,
+        user: Identity = ROOT,
     ) -> None:
         """``clock`` returns Unix seconds; ``files`` maps a path to its content and mtime.
 
         Large files are kept in the directory ``disk``; without one, all are in memory.  With
         ``writable`` the file system is read-only but for these paths, what is below them, and
-        mounts.
+        mounts.  ``user`` performs all operations, also those in mounted volumes.
         """
+        self.user = user
+        self._is_restricted = user.is_restricted
         self._writable = None if writable is None else tuple(writable)
         self._clock = clock
         self._disk = disk
         self._disk_limit = disk_limit
-        self.modes: dict[str, int] = {}
-        self.owners: dict[str, tuple[int, int]] = {}
+        self.permissions: MutableMapping[str, Permissions] = {}
         self._files: dict[str, tuple[Content, float]] = dict(files or {})
         self._generated: Mapping[str, Callable[[], bytes]] = dict(generated or {})
         self._directories: dict[str, None] = dict.fromkeys(("/", *directories))
@@ -131,6 +147,38 @@ class MemoryFiles:
         snapshot = copy.copy(self)
         snapshot._files, snapshot.copy = dict(self._files), None
         return snapshot
+
+    def as_user(self, user: Identity) -> MemoryFiles:
+        """Return a container's files as another user sees them."""
+        if user == self.user:
+            return self
+        view = copy.copy(self)
+        view.user, view._is_restricted = user, user.is_restricted
+        return view
+
+    def shows(self, other: object) -> bool:
+        """Return whether ``other`` is these files, as any user sees them."""
+        return isinstance(other, MemoryFiles) and other._files is self._files
+
+    def open_unrecorded(self) -> None:
+        """Let all users use the files whose owner is unknown, because a release kept no record."""
+        self.mode, self.directory_mode, self.subdirectory_mode = 0o666, 0o777, 0o777
+
+    def share_with(self, gid: int, *, only_on_mismatch: bool = False) -> None:
+        """Apply ``fsGroup`` to a volume; optionally not if its top directory has that group."""
+        top = self._permissions("/", is_dir=True)
+        is_writable = not self.is_from_api
+        if only_on_mismatch and is_writable and top == top.shared_with(gid, is_writable=True):
+            return
+
+        def shared(mode: int, *, is_dir: bool) -> int:
+            return Permissions(mode, is_dir=is_dir).shared_with(gid, is_writable=is_writable).mode
+
+        self.group, self.mode = gid, shared(self.mode, is_dir=False)
+        self.directory_mode = shared(self.directory_mode, is_dir=True)
+        self.subdirectory_mode = shared(self.subdirectory_mode, is_dir=True)
+        for name, permissions in list(self.permissions.items()):
+            self.permissions[name] = permissions.shared_with(gid, is_writable=is_writable)
 
     def clear(self) -> None:
         """Free the space of the files, which will not be used again."""
@@ -197,6 +245,8 @@ class MemoryFiles:
         """At most ``size`` bytes from ``offset`` on; fewer only at the file's end."""
         if (device := DEVICES.get(normalize(path))) is not None:
             return device(size)
+        if self._is_restricted:
+            self.check_access(path, READ)
         content = self._content(path)
         if isinstance(content, LargeFile):
             return content.read(offset, size)
@@ -213,6 +263,8 @@ class MemoryFiles:
 
     def size(self, path: str) -> int:
         """The file's size."""
+        if self._is_restricted:
+            self._check_search(path)
         return 0 if normalize(path) in DEVICES else len(self._content(path))
 
     def _content(self, path: str) -> Content:
@@ -223,10 +275,23 @@ class MemoryFiles:
             return files._files[name][0]
         raise linux.error(linux.EISDIR if files._is_dir(name) else linux.ENOENT, path=path)
 
-    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
-        """Replace or extend a file; its directory must exist."""
+    def write(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        append: bool = False,
+        umask: int | None = None,
+        is_open: bool = False,
+    ) -> None:
+        """Replace or extend a file; its directory must exist.
+
+        The permissions of a file that ``is_open`` were checked before.
+        """
         if normalize(path) in DEVICES:
             return
+        if self._is_restricted and not is_open:
+            self._check_search(path)
         files, name, read_only = self._find(path)
         if files._is_dir(name):
             raise linux.error(linux.EISDIR, path=path)
@@ -238,11 +303,15 @@ class MemoryFiles:
         if read_only:
             raise linux.error(linux.EROFS, path=path)
         before = files._files.get(name, (b"", 0.0))[0] if append else b""
-        if name not in files._files:
-            self._own(files, name)
+        is_new = name not in files._files
+        if self._is_restricted and (is_new or not is_open):
+            target = posixpath.dirname(name) if is_new else name
+            self._require(WRITE, files._permissions(target, is_dir=is_new), path)
         try:
             files._files[name] = (files._joined(name, before, data), self._clock())
             files._on_write(name, data, append=append)
+            if is_new:
+                self._own(files, name, umask, is_dir=False)
         except OSError as error:
             raise linux.error(linux.errno_of(error) or linux.EIO, path=path) from None
 
@@ -275,6 +344,8 @@ class MemoryFiles:
 
     def remove(self, path: str) -> None:
         """Unlink a file."""
+        if self._is_restricted:
+            self._check_search(path)
         files, name, read_only = self._find(path)
         if files._is_dir(name):
             raise linux.error(linux.EISDIR, path=path)
@@ -282,15 +353,18 @@ class MemoryFiles:
             raise linux.error(linux.ENOENT, path=path)
         if read_only:
             raise linux.error(linux.EROFS, path=path)
+        if self._is_restricted:
+            self._check_entry(path)
         del files._files[name]
-        files.modes.pop(name, None)
-        files.owners.pop(name, None)
         files._on_remove(name)
+        files.permissions.pop(name, None)
         # A directory stays when its last file goes.
         files._directories[posixpath.dirname(name)] = None
 
-    def make_dir(self, path: str) -> None:
+    def make_dir(self, path: str, *, umask: int | None = None) -> None:
         """Make a directory; its parent must exist."""
+        if self._is_restricted:
+            self._check_search(path)
         if self.exists(path):
             raise linux.error(linux.EEXIST, path=path)
         files, name, read_only = self._find(path)
@@ -298,23 +372,28 @@ class MemoryFiles:
             raise linux.error(linux.ENOENT, path=path)
         if read_only:
             raise linux.error(linux.EROFS, path=path)
+        if self._is_restricted:
+            self._check_entry(path)
         files._directories[name] = None
-        self._own(files, name)
         files._on_make_dir(name)
+        self._own(files, name, umask, is_dir=True)
 
     def remove_dir(self, path: str) -> None:
         """Remove an empty directory."""
         files, name, read_only = self._find(path)
-        if self.listdir(path):
+        if self._is_restricted and not read_only:
+            self._check_search(path)
+            if self.exists(path):
+                self._check_entry(path)
+        if self._names(path):
             raise linux.error(linux.ENOTEMPTY, path=path)
         if normalize(path) in ("/", *self._mounts):
             raise linux.error(linux.EBUSY, path=path)
         if read_only:
             raise linux.error(linux.EROFS, path=path)
         del files._directories[name]
-        files.modes.pop(name, None)
-        files.owners.pop(name, None)
         files._on_remove_dir(name)
+        files.permissions.pop(name, None)
         files._directories[posixpath.dirname(name)] = None
 
     # Called on the file system that a path belongs to, after each change.
@@ -327,6 +406,11 @@ class MemoryFiles:
 
     def listdir(self, path: str) -> list[str]:
         """The names in a directory, sorted."""
+        if self._is_restricted:
+            self.check_access(path, READ if self.is_dir(path) else 0)
+        return self._names(path)
+
+    def _names(self, path: str) -> list[str]:
         files, name, _ = self._find(path)
         if not self.is_dir(path):
             raise linux.error(linux.ENOTDIR if self.exists(path) else linux.ENOENT, path=path)
@@ -359,46 +443,136 @@ class MemoryFiles:
     def is_dir(self, path: str) -> bool:
         """True for a directory, also if it exists only because of a file below it."""
         files, name, _ = self._find(path)
-        return files._is_dir(name)
+        return files._is_dir(name) and (not self._is_restricted or self._may_search(path))
 
     def exists(self, path: str) -> bool:
-        """True for a file or directory."""
+        """True for a file or directory, unless the user may not search a directory above it."""
+        if self._is_restricted and not self._may_search(path):
+            return False
         files, name, _ = self._find(path)
         if name in DEVICES:
             return True
         return name in files._files or name in files._generated or files._is_dir(name)
 
-    def mode_of(self, path: str) -> int:
-        """The permissions; no emulated program minds them."""
-        files, name, _ = self._find(path)
-        if not files._is_dir(name):
-            return files.modes.get(name, files.mode)
-        return files.modes.get(name, files.directory_mode if name == "/" else 0o755)
+    def _permissions(self, name: str, *, is_dir: bool) -> Permissions:
+        """Return the permissions of a path in this file system, without mounts."""
+        if (recorded := self.permissions.get(name)) is not None:
+            return recorded
+        if is_dir:
+            mode = self.directory_mode if name == "/" else self.subdirectory_mode
+        elif self.is_from_api or name not in self._files:
+            mode = 0o666 if name in DEVICES else self.mode
+        else:
+            content = self._files[name][0]
+            beginning = content.read(0, 2) if isinstance(content, LargeFile) else bytes(content[:2])
+            mode = executable_if_script(self.mode, beginning)
+        return Permissions(mode, 0, self.group, is_dir)
 
-    def set_mode(self, path: str, mode: int) -> None:
-        """Change the permissions of a file or directory."""
+    def permissions_of(self, path: str) -> Permissions:
+        """Return the mode and owner of a file or directory."""
+        files, name, _ = self._find(path)
+        return files._permissions(name, is_dir=files._is_dir(name))
+
+    def _may_search(self, path: str) -> bool:
+        """Return whether the user may search all directories above a path."""
+        above = normalize(path)
+        while above != "/":
+            above = posixpath.dirname(above)
+            files, name, _ = self._find(above)
+            # Everybody may search a directory that has no entry.
+            recorded = files.permissions.get(name)
+            if recorded is not None and recorded.is_dir and not self.user.may(EXECUTE, recorded):
+                return False
+        return True
+
+    def _check_search(self, path: str) -> None:
+        if not self._may_search(path):
+            raise linux.error(linux.EACCES, path=path)
+
+    def _require(self, wanted: int, permissions: Permissions, path: str) -> None:
+        if not self.user.may(wanted, permissions):
+            raise linux.error(linux.EACCES, path=path)
+
+    def _check_entry(self, path: str) -> None:
+        """Raise OSError unless the user may add a name to its directory, or remove it."""
+        self._check_search(path)
+        parent = self.permissions_of(posixpath.dirname(normalize(path)))
+        self._require(WRITE | EXECUTE, parent, path)
+        if self.exists(path) and not self.user.may_unlink(self.permissions_of(path), parent):
+            raise linux.error(linux.EPERM, path=path)
+
+    def check_access(self, path: str, wanted: int = 0) -> None:
+        """Raise OSError unless a path exists, and the user has the ``wanted`` permissions."""
+        if self._is_restricted:
+            self._check_search(path)
+        files, name, read_only = self._find(path)
+        is_dir = name not in files._files and files._is_dir(name)
+        if not (is_dir or name in files._files or name in files._generated or name in DEVICES):
+            raise linux.error(linux.ENOENT, path=path)
+        if wanted & WRITE and read_only:
+            raise linux.error(linux.EROFS, path=path)
+        if wanted:
+            self._require(wanted, files._permissions(name, is_dir=is_dir), path)
+
+    def for_rename(self, source: str, target: str) -> MemoryFiles | None:
+        """Check a rename, and return the view in which to move the files; None across mounts.
+
+        A rename needs no permission for the content, and keeps all modes and owners.
+        """
+        if self._find(source)[0] is not self._find(target)[0]:
+            return None
+        self.check_access(source)
+        self.check_access(posixpath.dirname(normalize(target)))
+        if self.is_read_only(source) or self.is_read_only(target):
+            raise linux.error(linux.EROFS, path=source)
+        self._check_entry(source)
+        self._check_entry(target)
+        parents = {posixpath.dirname(normalize(each)) for each in (source, target)}
+        if len(parents) > 1 and self.is_dir(source):
+            self.check_access(source, WRITE)  # its entry ".." changes
+        return self.as_user(ROOT)
+
+    def _own(self, files: MemoryFiles, name: str, umask: int | None, *, is_dir: bool) -> None:
+        """Record the permissions of a new file or directory."""
+        parent = files._permissions(posixpath.dirname(name), is_dir=True)
+        umask = self.umask if umask is None else umask
+        files.permissions[name] = self.user.created(parent, umask, is_dir=is_dir)
+
+    def _owned(self, path: str) -> tuple[MemoryFiles, str]:
+        """Find a file whose attributes the user wants to change; raises OSError if it may not."""
         files, name, read_only = self._find(path)
         if read_only:
             raise linux.error(linux.EROFS, path=path)
-        files.modes[name] = mode
+        if self._is_restricted:
+            self.check_access(path)
+            if not self.user.owns(self.permissions_of(path)):
+                raise linux.error(linux.EPERM, path=path)
+        return files, name
 
-    def _own(self, files: MemoryFiles, name: str) -> None:
-        """Note who makes a file."""
-        owner = (self.user[0], files.group or self.user[1])
-        if owner != (0, files.group):
-            files.owners[name] = owner
+    def mode_of(self, path: str) -> int:
+        """The permission bits."""
+        return self.permissions_of(path).mode
+
+    def set_mode(self, path: str, mode: int) -> None:
+        """Change the permissions of a file or directory."""
+        files, name = self._owned(path)
+        files.permissions[name] = self.user.after_chmod(self.permissions_of(path), mode)
 
     def owner_of(self, path: str) -> tuple[int, int]:
-        """The numbers of its user and group, which are shown only."""
-        files, name, _ = self._find(path)
-        return files.owners.get(name, (0, files.group))
+        """The numbers of its user and group."""
+        permissions = self.permissions_of(path)
+        return permissions.uid, permissions.gid
 
     def set_owner(self, path: str, owner: tuple[int, int]) -> None:
         """Give a file or directory to another user and group."""
         files, name, read_only = self._find(path)
         if read_only:
             raise linux.error(linux.EROFS, path=path)
-        files.owners[name] = owner
+        self.check_access(path)
+        before = self.permissions_of(path)
+        if not self.user.may_give(before, *owner):
+            raise linux.error(linux.EPERM, path=path)
+        files.permissions[name] = after_chown(before, *owner)
 
     def is_mount(self, path: str) -> bool:
         """Whether a volume is mounted there."""
@@ -410,15 +584,15 @@ class MemoryFiles:
 
     def set_mtime(self, path: str, mtime: float) -> None:
         """Change the modification time of a regular file; others have none."""
-        files, name, read_only = self._find(path)
-        if read_only:
-            raise linux.error(linux.EROFS, path=path)
+        files, name = self._owned(path)
         if name in files._files:
             files._files[name] = (files._files[name][0], mtime)
             files._on_set_mtime(name, mtime)
 
     def mtime(self, path: str) -> float:
         """Unix seconds of the last change; now for generated files and directories."""
+        if self._is_restricted:
+            self._check_search(path)
         files, name, _ = self._find(path)
         if name in files._files:
             return files._files[name][1]

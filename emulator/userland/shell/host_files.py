@@ -12,6 +12,7 @@ from podwire.emulator.userland.shell.files import (
     normalize,
 )
 from podwire.emulator.userland.shell.large_files import LargeFile
+from podwire.emulator.userland.shell.stored_permissions import StoredPermissions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -26,6 +27,8 @@ _ALWAYS_THERE: Final = (
     "/sys/fs/cgroup", "/usr/share/ca-certificates", "/var/lib", "/var/lib/kubelet", "/var/log",
     "/var/log/containers", "/var/log/pods", "/var/run",
 )  # fmt: skip
+# The directories in which the node itself creates files.
+_SYSTEM: Final = ("/etc/", "/opt/cni/", "/root/", "/run/", "/var/lib/kubelet/", "/var/run/")
 _KINDS: Final = {"Directory": "directory", "File": "file"}
 
 
@@ -66,6 +69,11 @@ class HostFiles(MemoryFiles):
         self._base = normalize(path)
         self._files = _Table(self)
         self._directories = _Nothing()
+        self.permissions = StoredPermissions(root, self._base)
+        if self._base == "/tmp":
+            self.directory_mode = 0o1777
+        elif self._base not in _ALWAYS_THERE and not self._base.startswith(_SYSTEM):
+            self.open_unrecorded()
 
     def at(self, name: str) -> str:
         """The path on the node of what is called ``name`` here."""

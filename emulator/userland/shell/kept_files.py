@@ -10,6 +10,8 @@ from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+from podwire.emulator.userland.shell.permissions import directory as directory_permissions
+from podwire.emulator.userland.shell.stored_permissions import StoredPermissions
 from podwire.emulator.userland.shell.volume_disk import VolumeDisk
 
 if TYPE_CHECKING:
@@ -34,12 +36,20 @@ class KeptFiles(MemoryFiles):
         directory: str,
         *,
         limit: int = DISK_FILES_LIMIT_BYTES,
+        new_mode: int = 0o777,
     ) -> None:
-        """``directory`` is a path below ``root``, the node's root; it is made if it is missing."""
+        """``directory`` is a path below ``root``, the node's root.
+
+        If it is missing, it is created with ``new_mode``.
+        """
         super().__init__(clock, disk=root, disk_limit=limit)
         self._root = root
         self._base = normalize(directory)
-        make_dirs(DiskFiles(root), self._base)
+        self.permissions = StoredPermissions(root, self._base)
+        self.open_unrecorded()
+        if not self.folder.is_dir():
+            make_dirs(DiskFiles(root), self._base)
+            self.permissions["/"] = directory_permissions(new_mode)
         self._kept = VolumeDisk(self.folder)
         self._is_read = False
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import copy
+import stat
+from collections import deque
 from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -10,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.files import MemoryFiles, normalize
+from podwire.emulator.userland.shell.permissions import DEFAULT_UMASK, WRITE
 from podwire.emulator.userland.shell.proc_sys import ProcSys, sysctl_name
 
 if TYPE_CHECKING:
@@ -34,6 +37,8 @@ _PARENTS: Final = {
 }
 # As in bash, process substitutions count down from the first; the shell uses those below 10.
 _DESCRIPTORS: Final = range(63, 9, -1)
+# The new read-only files that one command can keep writing to; commands have few open at a time.
+MAX_OPEN_FILES: Final = 64
 # The files whose changes are in the journal.
 _RECORDED: Final = ("/etc/hosts", "/etc/resolv.conf", "/run/flannel/subnet.env")
 _RECORDED_NAMES: Final = tuple(path.rpartition("/")[2] for path in _RECORDED)
@@ -45,16 +50,22 @@ def with_net_files(
     clock: Callable[[], float],
     warn: Callable[[str], None] | None,
     may_set_sysctls: bool,
+    umask: int = DEFAULT_UMASK,
 ) -> Files:
     """Return ``files`` as a command in ``ns`` sees them; ``clock`` returns Unix seconds.
 
-    ``warn`` and ``may_set_sysctls`` are those of ``ShellContext``.
+    ``warn``, ``may_set_sysctls`` and ``umask`` are those of ``ShellContext``.
     """
-    if isinstance(files, NetFiles):
-        if files.ns is ns:
-            return files
-        files = files.below
-    return NetFiles(files, ns, clock, warn, may_set_sysctls)
+    if not isinstance(files, NetFiles):
+        files = NetFiles(files, ns, clock, warn, may_set_sysctls)
+    elif files.ns is not ns:
+        files = NetFiles(files.below, ns, clock, warn, may_set_sysctls)
+    if files.umask == umask == DEFAULT_UMASK:
+        return files
+    view = copy.copy(files)
+    view.umask = umask
+    view.opened = deque(maxlen=MAX_OPEN_FILES) if umask & stat.S_IWUSR else None
+    return view
 
 
 def with_descriptor_file(files: Files, data: bytes) -> tuple[Files, str]:
@@ -83,7 +94,15 @@ class _SysctlFiles(MemoryFiles):
         self._now = clock
         self._may_set = may_set
 
-    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+    def write(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        append: bool = False,
+        umask: int | None = None,
+        is_open: bool = False,
+    ) -> None:
         name = normalize(path)
         if name not in self._sysctls:
             raise linux.error(linux.EISDIR if self.is_dir(name) else linux.ENOENT, path=path)
@@ -97,6 +116,9 @@ class _SysctlFiles(MemoryFiles):
         with recording_sysctl(self._sysctls.ns, command, setting, self._now):
             if not self._sysctls.write(name, data):
                 raise linux.error(linux.EINVAL, path=path)
+
+    def check_access(self, path: str, wanted: int = 0) -> None:
+        super().check_access(path, wanted if self.is_read_only(path) else wanted & ~WRITE)
 
     def is_read_only(self, path: str) -> bool:
         return not self._may_set or normalize(path) not in self._sysctls
@@ -117,6 +139,9 @@ class NetFiles:
         self.ns = ns
         # The output of process substitutions, by path.
         self.descriptors: dict[str, bytes] = {}
+        self.umask = DEFAULT_UMASK
+        # If the umask makes new files read-only: those that the command has opened for writing.
+        self.opened: deque[str] | None = None
         self._clock = clock
         self._warn = warn
         self._may_set_sysctls = may_set_sysctls
@@ -180,9 +205,21 @@ class NetFiles:
     def read_part(self, path: str, offset: int, size: int) -> bytes:
         return self._at(path).read_part(path, offset, size)
 
-    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+    def write(
+        self,
+        path: str,
+        data: bytes,
+        *,
+        append: bool = False,
+        umask: int | None = None,
+        is_open: bool = False,
+    ) -> None:
+        umask = self.umask if umask is None else umask
+        is_open = is_open or (append and self.opened is not None and path in self.opened)
         with self._recording(path):
-            self._at(path).write(path, data, append=append)
+            self._at(path).write(path, data, append=append, umask=umask, is_open=is_open)
+        if self.opened is not None and not is_open:
+            self.opened.append(path)
 
     def remove(self, path: str) -> None:
         with self._recording(path):
@@ -196,8 +233,21 @@ class NetFiles:
 
         return recording_file(self.ns, self.below, normalize(path), self._clock)
 
-    def make_dir(self, path: str) -> None:
-        self._at(path).make_dir(path)
+    def make_dir(self, path: str, *, umask: int | None = None) -> None:
+        self._at(path).make_dir(path, umask=self.umask if umask is None else umask)
+
+    def check_access(self, path: str, wanted: int = 0) -> None:
+        self._at(path).check_access(path, wanted)
+
+    def for_rename(self, source: str, target: str) -> Files | None:
+        if self._at(source) is not self.below or self._at(target) is not self.below:
+            return None
+        below = self.below.for_rename(source, target)
+        if below is None:
+            return None
+        view = copy.copy(self)
+        view.below = below
+        return view
 
     def remove_dir(self, path: str) -> None:
         self._at(path).remove_dir(path)

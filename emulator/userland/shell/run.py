@@ -12,6 +12,7 @@ from podwire.emulator.base.waits import run_until_set
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
 from podwire.emulator.userland.shell.options import OptionError
+from podwire.emulator.userland.shell.permissions import EXECUTE, READ
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,6 +30,7 @@ _ADMIN_TOOLS: Final = frozenset(
 )
 # EX_SOFTWARE of sysexits.h; with 1, a failure of grep or test would look like a result.
 EXIT_INTERNAL: Final = 70
+EXIT_NOT_EXECUTABLE: Final = 126
 EXIT_NOT_FOUND: Final = 127
 EXIT_SIGINT: Final = 128 + 2
 EXIT_SIGPIPE: Final = 128 + 13
@@ -56,7 +58,16 @@ def is_script(files: Files, path: str) -> bool:
     return files.exists(path) and not files.is_dir(path)
 
 
-def _script_line(ctx: ShellContext, argv: Sequence[str]) -> list[str]:
+def is_denied(files: Files, path: str) -> bool:
+    """Return whether permissions prevent running a script, which its interpreter has to read."""
+    try:
+        files.check_access(path, READ | EXECUTE)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
+def script_line(ctx: ShellContext, argv: Sequence[str]) -> list[str]:
     """The command line that runs a script, according to its first line ``#!…``."""
     first = ctx.files.read_part(ctx.path(argv[0]), 0, MAX_SHEBANG_BYTES).partition(b"\n")[0]
     words = first.decode("utf-8", "replace").removeprefix("#!").split()
@@ -101,17 +112,23 @@ def report_failure(ctx: ShellContext, name: str, error: Exception) -> int:
 
 async def _run(ctx: ShellContext, argv: Sequence[str]) -> int:
     if "/" in argv[0] and is_script(ctx.files, ctx.path(argv[0])):
-        argv = _script_line(ctx, argv)
+        if is_denied(ctx.files, ctx.path(argv[0])):
+            return _report_denied(ctx, argv[0])
+        argv = script_line(ctx, argv)
     name = base_name(argv[0])
     command = ctx.commands.find(name)
     if command is None:
+        if "/" in argv[0] and is_denied(ctx.files, ctx.path(argv[0])):
+            return _report_denied(ctx, argv[0])
         ctx.complain(f"{argv[0]}: not found")
         return EXIT_NOT_FOUND
     if name.partition("-")[0] in _ADMIN_TOOLS and (status := _deny(ctx, name, argv[1:])):
         return status
     if name in _SHELLS:
         ctx = replace(ctx, shell_path=argv[0])
-    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time, ctx.warn, ctx.may_set_sysctls)
+    ctx.files = with_net_files(
+        ctx.files, ctx.ns, ctx.clock.time, ctx.warn, ctx.may_set_sysctls, ctx.umask
+    )
     token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])
@@ -125,6 +142,11 @@ async def _run(ctx: ShellContext, argv: Sequence[str]) -> int:
         with contextlib.suppress(ValueError):
             CURRENT_OWNER.reset(token)
     return status
+
+
+def _report_denied(ctx: ShellContext, word: str) -> int:
+    ctx.complain(f"{word}: Permission denied")
+    return EXIT_NOT_EXECUTABLE
 
 
 def _deny(ctx: ShellContext, name: str, words: Sequence[str]) -> int:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
     from podwire.emulator.userland.shell.context import Command
+    from podwire.emulator.userland.shell.permissions import Permissions
     from podwire.emulator.userland.workloads.context import Program
 
 # Present and former registries of the Kubernetes project's images.
@@ -72,8 +73,12 @@ class Image:
 
     ``summary`` is a short description of the image, for ``podwire images``.
 
-    ``exposed_ports`` (``80/tcp``) and ``user`` are only informative: all ports can be reached, and
-    all commands run as root.  ``size_bytes`` is the size that a pull reports.
+    Programs run as ``user``, unless the pod sets one, or the image is pulled by one of its
+    ``root_names``.  Files and directories belong to root, which alone may write to them, unless
+    ``permissions`` has their path; files that begin with ``#!`` are executable.
+
+    ``exposed_ports`` (``80/tcp``) is only informative: all ports can be reached.  ``size_bytes`` is
+    the size that a pull reports.
     """
 
     names: tuple[str, ...]
@@ -94,6 +99,8 @@ class Image:
     at_tag: Callable[[Image, str], Image] | None = None
     summary: str = ""
     latest_tags: Mapping[str, str] = field(default_factory=dict)
+    permissions: Mapping[str, Permissions] = field(default_factory=dict)
+    root_names: tuple[str, ...] = ()
 
     def check(self) -> None:
         """Raise UsageError if a field has a wrong type."""

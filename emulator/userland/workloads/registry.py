@@ -6,6 +6,7 @@ Nothing is downloaded.  Digests are computed from the name, so they are the same
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -65,6 +66,8 @@ class ImageRegistry:
                 if tag == "latest":
                     tag = image.latest_tags.get(reference.repository, tag)
                 image = image.at_tag(image, tag)
+            if reference.repository in (Reference.parse(n).repository for n in image.root_names):
+                image = replace(image, user="")
             image.check()
         except NoSuchTagError:
             text = _unresolved(reference, f"{reference}: not found")

@@ -236,7 +236,10 @@ class _World:
                 self._clock.time,
                 files=image.files,
                 generated={"/proc/1/cmdline": "\0".join((*argv, "")).encode},
-                directories=("/bin", "/tmp", "/usr/bin", image.working_dir),
+                directories=(
+                    *("/bin", "/tmp", "/usr/bin", image.working_dir),
+                    *(path for path, each in image.permissions.items() if each.is_dir),
+                ),
             ),
             sandbox=Sandbox(
                 "0" * 64, "image", self._spaces["image"], self._networks["image"], "web-0",

@@ -46,7 +46,7 @@ def _has_restarted(entry: Entry, services: Services) -> bool:
 def _container_with(files: Files, services: Services) -> tuple[str, tuple[str, ...] | None]:
     """Return the pod of the running container with these files, and the words that enter it."""
     for found in Runtime(services.kubelet, services.config.era.kubelet).containers():
-        if found.container is not None and found.container.files is files:
+        if found.container is not None and found.container.files.shows(files):
             pod = found.worker.pod
             return f"{pod.namespace}/{pod.name}", ("nsenter", "-t", str(found.record.pid), "-m")
     return "", None

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.userland.images.agnhost.program import COMMAND, start
+from podwire.emulator.userland.images.agnhost.program import COMMAND, UPLOADS, agnhost
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image
 
 IMAGE: Final = Image(
@@ -21,8 +22,9 @@ IMAGE: Final = Image(
     style="busybox",
     libc="musl",
     # Upstream's tests of entrypoints use the second name.
-    programs={"agnhost": start, "agnhost-2": start},
+    programs={"agnhost": agnhost, "agnhost-2": agnhost},
     commands={"agnhost": COMMAND, "agnhost-2": COMMAND},
     files=ETC_FILES,
+    permissions={UPLOADS: directory()},
     summary="the Kubernetes test image, with its networking subcommands",
 )

@@ -29,8 +29,11 @@ def server_context(ctx: ContainerContext, cert_file: str, key_file: str) -> ssl.
     if names[0] == CERT_FILE and not ctx.files.exists(CERT_FILE):
         # The image's own: few containers need it, and a key must not be shared.
         certificate, key = self_signed("O=Acme Co", NAMES, ctx.clock.time())
-        ctx.files.write(CERT_FILE, certificate)
-        ctx.files.write(KEY_FILE, key)
+        try:
+            ctx.files.write(CERT_FILE, certificate)
+            ctx.files.write(KEY_FILE, key)
+        except OSError:  # the user is not root, or the root file system is read-only
+            return tls_context(certificate, key)
     parts = []
     for name in names:
         try:

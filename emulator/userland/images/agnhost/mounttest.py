@@ -62,7 +62,8 @@ async def run(ctx: ContainerContext, options: Options) -> int:
 
     def owner(path: str) -> None:
         ctx.files.mtime(path)  # an error if there is no such file
-        ctx.print(f"owner UID of {quote(path)}: 0\nowner GID of {quote(path)}: 0")
+        uid, gid = ctx.files.owner_of(path)
+        ctx.print(f"owner UID of {quote(path)}: {uid}\nowner GID of {quote(path)}: {gid}")
 
     works: list[tuple[str, str, Callable[[str], None]]] = [
         ("fs_type", "error from statfs({}): ", fs_type),

@@ -201,10 +201,3 @@ async def _in_shell(ctx: ShellContext, argv: list[str]) -> int:
 COMMAND: Final = Command(
     _in_shell, usage="Usage:\n  app [command]\n", on_node=False, interruptible=True
 )
-
-
-async def start(ctx: ContainerContext) -> int:
-    """Run agnhost as a container's program."""
-    if not ctx.files.exists(UPLOADS):
-        ctx.files.make_dir(UPLOADS)
-    return await agnhost(ctx)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import Command
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.shell.run import path_of, run_command
-from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image
+from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, File, Image
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
@@ -31,6 +32,13 @@ IMAGE: Final = Image(
     style="busybox",
     libc="musl",
     commands={"entrypoint.sh": Command(_entrypoint, usage="entrypoint.sh [COMMAND] ARGUMENT...")},
-    files=ETC_FILES,
+    files={
+        "/etc/passwd": File(
+            ETC_FILES["/etc/passwd"].data + b"curl_user:x:100:101::/home/curl_user:/sbin/nologin\n"
+        ),
+        "/etc/group": File(ETC_FILES["/etc/group"].data + b"curl_group:x:101:curl_user\n"),
+    },
+    permissions={"/home/curl_user": directory(0o2755, 100, 101)},
+    root_names=("appropriate/curl",),
     summary="curl, and a shell",
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import ETC_FILES, KUBERNETES_REGISTRIES, Image
 
 IMAGE: Final = Image(
@@ -20,5 +21,7 @@ IMAGE: Final = Image(
     cmd=("--help",),
     style="gnu",
     files=ETC_FILES,
+    permissions={"/.kube": directory(0o775)},
+    root_names=("alpine/kubectl", *(f"{registry}/kubectl" for registry in KUBERNETES_REGISTRIES)),
     summary="kubectl with the permissions of the pod's service account, and a shell",
 )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.response import FilePart
 from podwire.emulator.userland.nginx.core.uri import escaped
+from podwire.emulator.userland.shell.permissions import READ
 from podwire.emulator.userland.workloads.web_site import MONTHS
 
 if TYPE_CHECKING:
@@ -56,6 +57,11 @@ def file_response(visit: Visit, path: str) -> Outcome:
     """The file, a part of it, or 304 if the client has it already."""
     files, request = visit.site.files, visit.request
     whole = visit.error_status not in (0, 200)
+    try:
+        files.check_access(path, READ)
+    except PermissionError:
+        visit.log_error(f'open() "{path}" failed (13: Permission denied)')
+        return visit.fail(403)
     size, modified = files.size(path), files.mtime(path)
     last = email.utils.formatdate(int(modified), usegmt=True)
     etag = f'"{int(modified):x}-{size:x}"' if visit.scope.is_on("etag", default=True) else ""

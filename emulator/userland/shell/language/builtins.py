@@ -8,6 +8,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 from podwire.emulator.userland.shell.language.arguments import getopts, read
@@ -29,7 +30,9 @@ from podwire.emulator.userland.shell.language.state import (
     ReturnError,
     ShellExitError,
 )
+from podwire.emulator.userland.shell.mode_changes import changed, symbolic
 from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.permissions import EXECUTE
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, path_of
 
 if TYPE_CHECKING:
@@ -43,7 +46,7 @@ _DECLARE: Final = Syntax("g r x", missing="A a F f I i l n p t u", least=1, in_o
 # There are no links, so -L and -P are the same.
 _CD: Final = Syntax("L P", missing="e", in_order=True, most=1)
 _JOBS: Final = Syntax("p r", missing="l n s x", most=0)
-_UMASK: Final = Syntax(missing="p S", most=1)
+_UMASK: Final = Syntax("p S", most=1)
 _UNSET: Final = Syntax("f v", missing="n", in_order=True)
 _WAIT: Final = Syntax("n", missing="f p", in_order=True)
 
@@ -90,12 +93,17 @@ async def _cd(shell: Interpreter, words: list[str]) -> int:
         name = ctx.env.get("OLDPWD", ctx.cwd)
         ctx.out(f"{name}\n")
     target = posixpath.normpath(ctx.path(name))
-    if not ctx.files.is_dir(target):
+    try:
+        ctx.files.check_access(target)
+        if not ctx.files.is_dir(target):
+            raise linux.error(linux.ENOTDIR, path=target)
+        ctx.files.check_access(target, EXECUTE)
+    except OSError as error:
         text = f"can't cd to {name}"
         if ctx.style == "busybox":
-            text += ": No such file or directory"
+            text += f": {os_error_text(error)}"
         elif ctx.shell == "bash":
-            text = f"{name}: No such file or directory"
+            text = f"{name}: {os_error_text(error)}"
         ctx.complain(text, "cd")
         return 2
     ctx.env["OLDPWD"], ctx.cwd = ctx.cwd, target
@@ -406,10 +414,17 @@ async def _umask(shell: Interpreter, words: list[str]) -> int:
     args = parse_builtin(shell, _UMASK, words)
     if args is None:
         return 2
+    ctx = shell.ctx
     if not args.operands:
-        shell.ctx.out("0022\n")
-    elif args.operands[0].lstrip("0") != "22":
-        return await without_effect(shell, words)
+        prefix = ("umask -S " if "S" in args else "umask ") if "p" in args else ""
+        ctx.out(f"{prefix}{symbolic(~ctx.umask) if 'S' in args else f'{ctx.umask:04o}'}\n")
+        return 0
+    text = args.operands[0]
+    allowed = changed(~ctx.umask & 0o777, text, is_dir=False)
+    if allowed is None:
+        ctx.complain(f"{'illegal' if ctx.style == 'busybox' else 'Illegal'} mode: {text}", "umask")
+        return 2
+    ctx.umask = (allowed if text.isdecimal() else ~allowed) & 0o777
     return 0
 
 

@@ -12,6 +12,7 @@ from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.input import FileReader
 from podwire.emulator.userland.shell.language.errors import report_redirection
 from podwire.emulator.userland.shell.language.tree import HereDocument
+from podwire.emulator.userland.shell.permissions import WRITE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -37,7 +38,7 @@ class _FileSink:
 
     def write(self, data: bytes) -> None:
         try:
-            self._files.write(self._path, data, append=True)
+            self._files.write(self._path, data, append=True, is_open=True)
         except OSError as error:
             # The command does not know the file's name.
             raise linux.error(linux.errno_of(error), error.strerror) from None
@@ -222,7 +223,7 @@ async def _opened(
     if mode not in ("<", "<>", "<&"):
         return _open(ctx, state, path, mode)
     if mode == "<>" and not ctx.files.exists(path):
-        ctx.files.write(path, b"")
+        ctx.files.write(path, b"", umask=ctx.umask)
     return FileReader(ctx, name)
 
 
@@ -231,5 +232,7 @@ def _open(ctx: ShellContext, state: State, path: str, mode: str) -> ByteSink:
     if exists and mode == ">" and "C" in state.options and not path.startswith("/dev/"):
         raise linux.error(linux.EEXIST, path=path)
     if not mode.endswith(">>") or not exists:
-        ctx.files.write(path, b"")
+        ctx.files.write(path, b"", umask=ctx.umask)
+    else:
+        ctx.files.check_access(path, WRITE)
     return _FileSink(ctx, path)

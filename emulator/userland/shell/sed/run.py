@@ -111,7 +111,7 @@ class Editor:
                 await self._run()
             except BrokenPipeError:
                 raise UsageError(f"{name}: more than {MAX_SPACE_CHARS} bytes") from None
-            self._ctx.files.write(path, bytes(buffer.data))
+            _replace_file(self._ctx, path, bytes(buffer.data))
             if self._status > 0:
                 return self._status
         return status
@@ -351,3 +351,15 @@ def _fill(parts: Sequence[str | int], found: re.Match[str]) -> str:
             once = ""
         out.append(text)
     return "".join(out)
+
+
+def _replace_file(ctx: ShellContext, path: str, data: bytes) -> None:
+    """Write a file, or replace it with the user's own, for which its directory must be writable."""
+    files = ctx.files
+    try:
+        files.write(path, data)
+    except PermissionError:
+        mode = files.mode_of(path)
+        files.remove(path)
+        files.write(path, data)
+        files.set_mode(path, mode)

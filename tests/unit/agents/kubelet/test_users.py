@@ -45,5 +45,6 @@ async def test_an_image_of_root_does_not_run_where_root_may_not(tmp_path: Path) 
         assert message.startswith(
             'container has runAsNonRoot and image will run as root (pod: "web_default('
         )
-        world.create("one", NGINX, securityContext={"runAsNonRoot": True, "runAsUser": 101})
+        unprivileged = NGINX | {"image": "nginxinc/nginx-unprivileged"}
+        world.create("one", unprivileged, securityContext={"runAsNonRoot": True})
         await world.running("one")

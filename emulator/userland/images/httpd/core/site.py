@@ -14,6 +14,7 @@ from podwire.emulator.base.http_urls import authority_of, has_scheme, split_url
 from podwire.emulator.net.addr import address_or_none, prefix_or_none, without_port
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
+from podwire.emulator.userland.shell.permissions import READ
 from podwire.emulator.userland.workloads.web_site import byte_range, path_of, type_of
 
 if TYPE_CHECKING:
@@ -277,6 +278,11 @@ class HttpdSite:
     def _file(self, info: RequestInfo, path: str, settings: tuple[Setting, ...]) -> SiteResponse:
         if info.method not in _READING:
             return self._other_method(info, settings)
+        try:
+            self._files.check_access(path, READ)
+        except PermissionError:
+            line = f"(13)Permission denied: AH00132: file permissions deny server access: {path}"
+            return self._error(403, info, ("core:error", line), settings=settings)
         size, modified = self._files.size(path), self._files.mtime(path)
         etag = f'"{size:x}-{int(modified * 1_000_000):x}"'
         date = email.utils.formatdate(modified, usegmt=True)

@@ -1,16 +1,18 @@
-"""chmod, chown and chgrp: permissions and owners are displayed but not enforced."""
+"""chmod, chown and chgrp."""
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.mode_changes import SET_ID, changed
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 from podwire.emulator.userland.shell.users import numbers
 
-_CLAUSE: Final = re.compile(r"([ugoa]*)([-+=])([rwxX]*)")
-_SHIFTS: Final = {"u": 6, "g": 3, "o": 0}
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 # There are no links (-h).
 _SYNTAX: Final = Syntax(
     "R|recursive f|silent|quiet h|no-dereference",
@@ -19,105 +21,89 @@ _SYNTAX: Final = Syntax(
     missing="from no-preserve-root preserve-root reference",
     least=2,
 )
-
-
-def changed(mode: int, text: str, *, is_dir: bool) -> int | None:
-    """The permissions after ``u+x,go-w`` or ``640``; None if the text is none."""
-    if re.fullmatch("[0-7]{1,4}", text):
-        return int(text, 8)
-    for clause in text.split(","):
-        found = _CLAUSE.fullmatch(clause)
-        if found is None:
-            return None
-        bits = {"r": 4, "w": 2, "x": 1, "X": 1 if is_dir or mode & 0o111 else 0}
-        wanted = 0
-        for letter in found[3]:
-            wanted |= bits[letter]
-        for who in "ugo" if not found[1] or "a" in found[1] else found[1]:
-            shift = _SHIFTS[who]
-            if found[2] == "=":
-                mode &= ~(7 << shift)
-            mode = mode & ~(wanted << shift) if found[2] == "-" else mode | wanted << shift
-    return mode
+_CHANGED: Final = {"chmod": "permissions", "chown": "ownership", "chgrp": "group"}
 
 
 async def chmod(ctx: ShellContext, argv: list[str]) -> int:
     """Change permissions, or who owns files."""
-    # A mode such as -x is not an option.
-    is_chmod = argv[0] == "chmod"
+    tool = argv[0]
+    # A mode such as -x is not an option; the comma, with which no mode begins, hides the dash.
     args = _SYNTAX.parse(
         [
-            f"a{word}" if is_chmod and re.fullmatch("-[rwxX]+(,.*)?", word) else word
+            f",{word}" if tool == "chmod" and re.fullmatch("-[rwxXst]+(,.*)?", word) else word
             for word in argv
         ],
         ctx.err,
     )
-    options, words = [f"-{name}" for name in args.flags], args.operands
-    status = 0
-    for name in words[1:]:
-        problem = ""
-        if not ctx.files.exists(ctx.path(name)):
-            problem = f"{name}: No such file or directory"
-        elif argv[0] == "chmod":
-            problem = _change(ctx, ctx.path(name), words[0], options)
-        else:
-            group = argv[0] == "chgrp"
-            problem = _give(ctx, name, f":{words[0]}" if group else words[0], options)
-        if problem:
-            ctx.err("" if "f" in args else f"{argv[0]}: {problem}\n")
-            status = 1
-    return status
+    text, *names = args.operands
+    if tool == "chmod":
+        change = _mode_change(ctx, text.removeprefix(",") if text[:2] == ",-" else text)
+    else:
+        change = _owner_change(ctx, f":{text}" if tool == "chgrp" else text)
+    problems: list[str] = []
+
+    def attempt(what: str, name: str, work: Callable[[str], object]) -> bool:
+        try:
+            work(ctx.path(name))
+        except OSError as error:
+            subject = name if ctx.style == "busybox" else f"{what} '{name}'"
+            problems.append(f"{tool}: {subject}: {os_error_text(error)}\n")
+            return False
+        return True
+
+    def visit(name: str) -> None:
+        if not attempt("cannot access", name, ctx.files.check_access):
+            return
+        attempt(f"changing {_CHANGED[tool]} of", name, change)
+        is_deep = "R" in args and ctx.files.is_dir(ctx.path(name))
+        if is_deep and attempt("cannot read directory", name, ctx.files.listdir):
+            for entry in ctx.files.listdir(ctx.path(name)):
+                visit(f"{name.rstrip('/')}/{entry}")
+
+    for name in names:
+        visit(name)
+    ctx.err("" if "f" in args else "".join(problems))
+    return int(bool(problems))
 
 
-def _give(ctx: ShellContext, name: str, text: str, options: list[str]) -> str:
-    """What is wrong with giving a file to ``user:group``, or ""."""
+def _mode_change(ctx: ShellContext, text: str) -> Callable[[str], None]:
+    """Return the function that applies a mode to a path; raises OptionError."""
+    is_gnu = ctx.style != "busybox"
+    if changed(0, text, is_dir=False) is None:
+        raise OptionError(f"invalid mode: '{text}'" if is_gnu else f"invalid mode: {text}")
+
+    def change(path: str) -> None:
+        before, is_dir = ctx.files.mode_of(path), ctx.files.is_dir(path)
+        mode = changed(before, text, is_dir=is_dir, umask=ctx.umask)
+        assert mode is not None
+        # GNU's keeps a directory's setuid and setgid, unless they are named or 5 digits are given.
+        if is_gnu and is_dir and "s" not in text and not (text.isdecimal() and len(text) > 4):
+            mode |= before & SET_ID
+        ctx.files.set_mode(path, mode)
+
+    return change
+
+
+def _owner_change(ctx: ShellContext, text: str) -> Callable[[str], None]:
+    """Return the function that gives a path to ``user:group``; raises OptionError."""
     user, _, group = text.replace(".", ":", 1).partition(":")
-    wanted = []
-    for word, known in ((user, "/etc/passwd"), (group, "/etc/group")):
+
+    def number_of(word: str, kind: str, known: str) -> int | None:
         number = int(word) if word.isdecimal() else numbers(ctx, known).get(word)
         if word and number is None:
-            kind = "user" if known == "/etc/passwd" else "group"
             if ctx.style == "busybox":
-                return f"unknown {kind} {word}"
-            return f"invalid {kind}: '{text if kind == 'user' else word}'"
-        wanted.append(number if word else None)
-    if ctx.uid:
-        text = "Operation not permitted"
-        is_busybox = ctx.style == "busybox"
-        return f"{name}: {text}" if is_busybox else f"changing ownership of '{name}': {text}"
-    return _hand_over(ctx, ctx.path(name), wanted, is_deep="-R" in options)
+                raise OptionError(f"unknown {kind} {word}")
+            raise OptionError(f"invalid {kind}: '{text if kind == 'user' else word}'")
+        return number if word else None
 
+    uid, gid = number_of(user, "user", "/etc/passwd"), number_of(group, "group", "/etc/group")
 
-def _hand_over(ctx: ShellContext, path: str, wanted: list[int | None], *, is_deep: bool) -> str:
-    uid, gid = (
-        now if new is None else new
-        for new, now in zip(wanted, ctx.files.owner_of(path), strict=True)
-    )
-    try:
-        ctx.files.set_owner(path, (uid, gid))
-    except OSError as error:
-        return f"{path}: {os_error_text(error)}"
-    for name in ctx.files.listdir(path) if is_deep and ctx.files.is_dir(path) else ():
-        if problem := _hand_over(ctx, f"{path}/{name}", wanted, is_deep=True):
-            return problem
-    return ""
+    def change(path: str) -> None:
+        old_uid, old_gid = ctx.files.owner_of(path)
+        owner = (old_uid if uid is None else uid, old_gid if gid is None else gid)
+        ctx.files.set_owner(path, owner)
 
-
-def _change(ctx: ShellContext, path: str, text: str, options: list[str]) -> str:
-    """What is wrong, or ""."""
-    is_dir = ctx.files.is_dir(path)
-    mode = changed(ctx.files.mode_of(path), text, is_dir=is_dir)
-    if mode is None:
-        return f"invalid mode: {text}" if ctx.style == "busybox" else f"invalid mode: '{text}'"
-    try:
-        ctx.files.set_mode(path, mode)
-    except OSError as error:
-        return f"{path}: {os_error_text(error)}"
-    if is_dir and "-R" in options:
-        for name in ctx.files.listdir(path):
-            if problem := _change(ctx, f"{path}/{name}", text, options):
-                return problem
-    return ""
+    return change
 
 
 COMMAND: Final = Command(chmod, usage="chmod MODE FILE...")

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import posixpath
+import stat
+from dataclasses import replace
 from typing import Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.userland.shell.commands.files.rm import remove
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import file_parts
+from podwire.emulator.userland.shell.mode_changes import SET_ID
 from podwire.emulator.userland.shell.options import Syntax
 
-# Nothing ever prompts (-f), and there are no links (-L).
+# Nothing ever prompts, and there are no links (-L).
 _SYNTAXES: Final = {
     "cp": Syntax(
         "r|R|recursive a|archive f|force v|verbose p n|no-clobber T|no-target-directory "
@@ -46,27 +50,40 @@ async def cp(ctx: ShellContext, argv: list[str]) -> int:
     status = 0
     for name in names:
         new = posixpath.join(target, posixpath.basename(name.rstrip("/"))) if into else target
-        is_dir = ctx.files.is_dir(ctx.path(name))
+        source, is_dir = ctx.path(name), ctx.files.is_dir(ctx.path(name))
         if is_dir and "r" not in flags:
             ctx.err(f"cp: omitting directory '{name}'\n")
             status = 1
             continue
         try:
-            if (argv[0] == "mv" or not is_dir) and _is_kept(
-                ctx, ctx.path(name), ctx.path(new), flags
-            ):
+            if (argv[0] == "mv" or not is_dir) and _is_kept(ctx, source, ctx.path(new), flags):
                 continue
-            await _copy(
-                ctx, ctx.path(name), ctx.path(new), flags - {"n", "u"} if argv[0] == "mv" else flags
-            )
-            if "v" in flags:
-                ctx.out(f"{'renamed ' if argv[0] == 'mv' else ''}'{name}' -> '{new}'\n")
             if argv[0] == "mv":
-                remove(ctx, ctx.path(name), recursive=True)
+                errors = await _move(ctx, source, ctx.path(new))
+            else:
+                errors = await _copy(ctx, source, ctx.path(new), flags)
         except OSError as error:
-            ctx.err(f"{argv[0]}: {error.filename or name}: {os_error_text(error)}\n")
+            errors = [error]
+        if "v" in flags and not errors:
+            ctx.out(f"{'renamed ' if argv[0] == 'mv' else ''}'{name}' -> '{new}'\n")
+        for each in errors:
+            ctx.err(f"{argv[0]}: {each.filename or name}: {os_error_text(each)}\n")
             status = 1
     return status
+
+
+async def _move(ctx: ShellContext, source: str, target: str) -> list[OSError]:
+    """Rename a file or directory; across mounts, copy and remove it."""
+    _check_distinct(source, target)
+    ctx = replace(ctx, files=ctx.files.for_rename(source, target) or ctx.files)
+    errors = await _copy(ctx, source, target, {"r", "p", "f"})
+    return errors or list(remove(ctx, source, recursive=True).values())
+
+
+def _check_distinct(source: str, target: str) -> None:
+    old, new = posixpath.normpath(source), posixpath.normpath(target)
+    if new == old or new.startswith(f"{old}/"):
+        raise linux.error(linux.EINVAL, path=source)
 
 
 def _is_kept(ctx: ShellContext, source: str, target: str, flags: set[str]) -> bool:
@@ -76,29 +93,72 @@ def _is_kept(ctx: ShellContext, source: str, target: str, flags: set[str]) -> bo
     return "n" in flags or ctx.files.mtime(target) >= ctx.files.mtime(source)
 
 
-async def _copy(ctx: ShellContext, source: str, target: str, flags: set[str]) -> None:
+async def _copy(ctx: ShellContext, source: str, target: str, flags: set[str]) -> list[OSError]:
+    """Copy a file, or as much of a directory as possible; return the errors."""
+    files, errors = ctx.files, []
+    try:
+        _check_distinct(source, target)
+        files.check_access(source)
+        mode, is_dir = files.mode_of(source), files.is_dir(source)
+        if is_dir:
+            is_new = not files.is_dir(target)
+            if is_new:
+                files.make_dir(target, umask=0o077)
+            try:
+                for name in files.listdir(source):
+                    errors += await _copy(ctx, f"{source}/{name}", f"{target}/{name}", flags)
+            except OSError as error:
+                errors.append(error)
+        elif _is_kept(ctx, source, target, flags):
+            return []
+        else:
+            is_new = await _copy_content(ctx, source, target, ctx.umask | ~mode & 0o777, flags)
+        if "p" in flags:
+            _preserve(ctx, source, target)
+        elif is_new:
+            wanted = mode & 0o777 & ~ctx.umask | files.mode_of(target) & stat.S_ISGID
+            if files.mode_of(target) != wanted:
+                files.set_mode(target, wanted)
+    except OSError as error:
+        errors.append(error)
+    return errors
+
+
+async def _copy_content(
+    ctx: ShellContext, source: str, target: str, umask: int, flags: set[str]
+) -> bool:
+    """Copy a regular file; return whether the target is new."""
     files = ctx.files
-    old, new = posixpath.normpath(source), posixpath.normpath(target)
-    if new == old or new.startswith(f"{old}/"):
-        raise linux.error(linux.EINVAL, path=source)
-    if files.is_dir(source):
-        if not files.is_dir(target):
-            files.make_dir(target)
-        for name in files.listdir(source):
-            await _copy(ctx, f"{source}/{name}", f"{target}/{name}", flags)
-    elif _is_kept(ctx, source, target, flags):
-        return
-    else:
-        files.read_part(source, 0, 0)
-        files.write(target, b"")
-        async for data in file_parts(ctx, source):
-            files.write(target, data, append=True)
-    if "p" in flags:
-        files.set_mtime(target, files.mtime(source))
-    if "p" in flags and files.mode_of(target) != files.mode_of(source):
-        files.set_mode(target, files.mode_of(source))
-    if "p" in flags and not ctx.uid and files.owner_of(target) != files.owner_of(source):
-        files.set_owner(target, files.owner_of(source))
+    files.read_part(source, 0, 0)
+    is_new = not files.exists(target)
+    try:
+        files.write(target, b"", umask=umask)
+    except PermissionError:
+        # BusyBox replaces a file that it cannot open also without -f.
+        if is_new or not ("f" in flags or ctx.style == "busybox"):
+            raise
+        files.remove(target)
+        files.write(target, b"", umask=umask)
+        is_new = True
+    async for data in file_parts(ctx, source):
+        files.write(target, data, append=True, is_open=True)
+    return is_new
+
+
+def _preserve(ctx: ShellContext, source: str, target: str) -> None:
+    """Copy the time and the mode, and the owner or at least the group if that is permitted."""
+    files = ctx.files
+    mode, owner = files.mode_of(source), files.owner_of(source)
+    files.set_mtime(target, files.mtime(source))
+    if files.owner_of(target) != owner:
+        try:
+            files.set_owner(target, owner)
+        except PermissionError:
+            mode &= ~SET_ID
+            with contextlib.suppress(PermissionError):
+                files.set_owner(target, (ctx.uid, owner[1]))
+    if files.mode_of(target) != mode:
+        files.set_mode(target, mode)
 
 
 COMMAND: Final = Command(cp, usage="cp [-r] SOURCE... TARGET", interruptible=True)

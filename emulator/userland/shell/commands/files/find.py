@@ -16,9 +16,11 @@ from podwire.emulator.userland.shell.context import (
 )
 from podwire.emulator.userland.shell.files import normalize
 from podwire.emulator.userland.shell.language.patterns import matches
+from podwire.emulator.userland.shell.mode_changes import changed
 from podwire.emulator.userland.shell.options import not_emulated
 from podwire.emulator.userland.shell.regex import compile_posix
 from podwire.emulator.userland.shell.run import run_command
+from podwire.emulator.userland.shell.users import numbers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -142,7 +144,12 @@ class _Finder:
             depth and _has(self._test, "-xdev") and (place in _VIRTUAL or files.is_mount(place))
         )
         if depth < self.most and not is_pruned and files.is_dir(place):
-            for name in files.listdir(self._ctx.path(path)):
+            try:
+                names = files.listdir(self._ctx.path(path))
+            except PermissionError:
+                self._ctx.err(f"find: {path}: Permission denied\n")
+                self.status, names = 1, []
+            for name in names:
                 yield from self._walk(posixpath.join(path, name), depth + 1, is_deep=is_deep)
         if is_deep:
             yield path, depth
@@ -235,8 +242,23 @@ class _Finder:
                 return _is_about(
                     int(seconds // (86400 if test.name == "-mtime" else 60)), age[1], int(age[2])
                 )
-        # All files belong to root; their permissions are not emulated.
-        return test.name == "-perm" or (test.name == "-user" and value in ("root", "0"))
+        if test.name == "-user":
+            uid = int(value) if value.isdecimal() else numbers(self._ctx, "/etc/passwd").get(value)
+            if uid is None:
+                raise UsageError(f"unknown user {value}")
+            return files.owner_of(found)[0] == uid
+        return test.name == "-perm" and _has_mode(files.mode_of(found), value)
+
+
+def _has_mode(mode: int, text: str) -> bool:
+    """Evaluate ``-perm``: exactly these bits, with ``-`` all of them, with ``/`` any."""
+    kind = text[:1] if text.startswith(("-", "/")) else ""
+    bits = changed(0, text.removeprefix(kind), is_dir=False)
+    if bits is None:
+        raise UsageError(f"invalid mode '{text}'")
+    if kind == "/":
+        return bool(mode & bits) or not bits
+    return mode & bits == bits if kind else mode == bits
 
 
 def _is_about(number: int, sign: str, wanted: int) -> bool:

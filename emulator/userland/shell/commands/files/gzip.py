@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import zlib
 from typing import TYPE_CHECKING, Final
 
@@ -93,13 +94,18 @@ async def _one(
             def write(data: bytes) -> None:
                 ctx.files.write(target, data, append=True)
 
-            ctx.files.write(target, b"")
+            ctx.files.read_part(ctx.path(name), 0, 0)
+            ctx.files.write(target, b"", umask=0o077)
     async for data in repacked(parts, unpacks=unpacks, level=level):
         write(data)
         if name == "-" or shows:
             await ctx.stdout.drain()
-    if name != "-" and not (shows or keeps):
-        ctx.files.remove(ctx.path(name))
+    if name != "-" and not shows:
+        ctx.files.set_mode(target, ctx.files.mode_of(ctx.path(name)))
+        with contextlib.suppress(PermissionError):
+            ctx.files.set_owner(target, ctx.files.owner_of(ctx.path(name)))
+        if not keeps:
+            ctx.files.remove(ctx.path(name))
 
 
 COMMAND: Final = Command(gzip, usage="gzip [-cdk] [FILE]...")

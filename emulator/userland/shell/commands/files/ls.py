@@ -55,9 +55,11 @@ async def ls(ctx: ShellContext, argv: list[str]) -> int:
     folders: list[_Entry] = []
     for name in names or ["."]:
         path = ctx.path(name)
-        if not ctx.files.exists(path):
+        try:
+            ctx.files.check_access(path)
+        except OSError as error:
             quoted = name if ctx.style == "busybox" else f"cannot access '{name}'"
-            ctx.err(f"ls: {quoted}: No such file or directory\n")
+            ctx.err(f"ls: {quoted}: {os_error_text(error)}\n")
             status = 1 if ctx.style == "busybox" else 2
             continue
         entry = _entry(ctx, name, path)
@@ -66,6 +68,11 @@ async def ls(ctx: ShellContext, argv: list[str]) -> int:
     titled = len(names) > 1 or "R" in flags
     for directory in _sorted(folders, flags):
         for title, entries in _directories(ctx, directory, flags):
+            if isinstance(entries, OSError):
+                verb = "can't open" if ctx.style == "busybox" else "cannot open directory"
+                ctx.err(f"ls: {verb} '{title}': {os_error_text(entries)}\n")
+                status = 1 if ctx.style == "busybox" or title != directory.name else 2
+                continue
             head = f"{title}:\n" if titled else ""
             if flags & {"l", "n"}:
                 total_blocks = sum(math.ceil(each.size / BLOCK_BYTES) for each in entries)
@@ -83,16 +90,16 @@ def _entry(ctx: ShellContext, name: str, path: str) -> _Entry:
 
 def _directories(
     ctx: ShellContext, directory: _Entry, flags: set[str]
-) -> Iterator[tuple[str, list[_Entry]]]:
+) -> Iterator[tuple[str, list[_Entry] | OSError]]:
     """What is in a directory, and with -R in those below it; dots only with -a or -A."""
     try:
         names = ctx.files.listdir(directory.path)
+        if not flags & {"a", "A"}:
+            names = [name for name in names if not name.startswith(".")]
+        found = [_entry(ctx, name, posixpath.join(directory.path, name)) for name in names]
     except OSError as error:
-        ctx.err(f"ls: cannot open directory '{directory.name}': {os_error_text(error)}\n")
+        yield directory.name, error
         return
-    if not flags & {"a", "A"}:
-        names = [name for name in names if not name.startswith(".")]
-    found = [_entry(ctx, name, posixpath.join(directory.path, name)) for name in names]
     entries = _sorted(found, flags)
     dots = [".", ".."] if "a" in flags and "A" not in flags else []
     around = [_entry(ctx, name, posixpath.normpath(f"{directory.path}/{name}")) for name in dots]

@@ -33,9 +33,9 @@ async def mktemp(ctx: ShellContext, argv: list[str]) -> int:
             break
     try:
         if is_dir and not only_name:
-            ctx.files.make_dir(ctx.path(path))
+            ctx.files.make_dir(ctx.path(path), umask=ctx.umask | 0o077)
         elif not only_name:
-            ctx.files.write(ctx.path(path), b"")
+            ctx.files.write(ctx.path(path), b"", umask=ctx.umask | 0o077)
     except OSError as error:
         ctx.err(f"mktemp: {path}: {os_error_text(error)}\n")
         return 1

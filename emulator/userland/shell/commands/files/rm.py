@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Final
 
-from podwire.emulator.userland.shell.commands.files.common import for_each_file
-from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 _SYNTAX: Final = Syntax(
@@ -21,28 +21,44 @@ async def rm(ctx: ShellContext, argv: list[str]) -> int:
     if not args.operands and "f" not in args:
         raise OptionError("missing operand")
 
-    def remove_named(name: str) -> None:
-        kind = "directory " if ctx.files.is_dir(ctx.path(name)) else ""
-        try:
-            remove(ctx, ctx.path(name), recursive="r" in args)
-        except FileNotFoundError:
-            if "f" not in args:
-                raise
-            return
-        if "v" in args:
+    status = 0
+    for name in args.operands:
+        path = ctx.path(name)
+        kind = "directory " if ctx.files.is_dir(path) else ""
+        errors = remove(ctx, path, recursive="r" in args)
+        if not errors and "v" in args:
             ctx.out(f"removed {kind}'{name}'\n")
+        for below, error in errors.items():
+            if "f" not in args or not isinstance(error, FileNotFoundError):
+                ctx.err(f"{argv[0]}: {name}{below.removeprefix(path)}: {os_error_text(error)}\n")
+                status = 1
+    return status
 
-    return for_each_file(ctx, argv[0], args.operands, remove_named)
 
-
-def remove(ctx: ShellContext, path: str, *, recursive: bool) -> None:
-    """Remove a file, or a directory with all in it."""
-    if recursive and ctx.files.is_dir(path):
-        for name in ctx.files.listdir(path):
-            remove(ctx, f"{path}/{name}", recursive=True)
-        ctx.files.remove_dir(path)
-    else:
-        ctx.files.remove(path)
+def remove(ctx: ShellContext, path: str, *, recursive: bool) -> dict[str, OSError]:
+    """Remove a file, or as much of a directory as possible; return the errors by path."""
+    files = ctx.files
+    errors: dict[str, OSError] = {}
+    try:
+        if not (recursive and files.is_dir(path)):
+            files.remove(path)
+            return errors
+        try:
+            names = files.listdir(path)
+        except PermissionError:
+            # GNU's rm removes an empty directory that it may not read.
+            if ctx.style != "busybox":
+                with contextlib.suppress(OSError):
+                    files.remove_dir(path)
+                    return errors
+            raise
+        for name in names:
+            errors |= remove(ctx, f"{path}/{name}", recursive=True)
+        if not errors:
+            files.remove_dir(path)
+    except OSError as error:
+        errors[path] = error
+    return errors
 
 
 COMMAND: Final = Command(rm, usage="rm [-rf] FILE...")

@@ -9,7 +9,7 @@ import sys
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.files.common import mode_text
-from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.users import names
 
@@ -37,11 +37,14 @@ async def stat(ctx: ShellContext, argv: list[str]) -> int:
     status = total = 0
     for name in names or ["."]:
         path = ctx.path(name)
-        if not ctx.files.exists(path):
+        try:
+            ctx.files.check_access(path)
+        except OSError as error:
             text = "cannot stat" if argv[0] == "stat" else "cannot access"
-            ctx.err(f"{argv[0]}: {text} '{name}': No such file or directory\n")
+            ctx.err(f"{argv[0]}: {text} '{name}': {os_error_text(error)}\n")
             status = 1
-        elif argv[0] == "du":
+            continue
+        if argv[0] == "du":
             total += _print_use(ctx, name, options, depth)
         elif "c" in options:
             fields = re.split(r"%([a-zA-Z%])", options["c"])

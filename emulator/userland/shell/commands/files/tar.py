@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import posixpath
 import stat
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 _FLAGS = "cxtfCvmpozOa"
 # What the long options of ``kubectl cp`` are called in the set of flags.
 _LONG = {"--no-same-owner": "o", "--no-same-permissions": "umask"}
-_UMASK = 0o022
 # The end of the year 9999, which is the latest time that can be shown.
 _MAX_MTIME = 253_402_300_799
 _STRIP = "--strip-components="
@@ -244,6 +244,7 @@ async def _read(
     wanted, status = [name.strip("/") for name in names], 0
     reported: dict[str, None] = {}
     absent = dict.fromkeys(wanted)
+    directories: dict[str, tarfile.TarInfo] = {}
     async for info in reader.members():
         name = info.name.strip("/")
         matching = [each for each in wanted if f"{name}/".startswith(f"{each}/")]
@@ -278,13 +279,28 @@ async def _read(
         try:
             _make_dirs(ctx, path if info.isdir() else posixpath.dirname(path))
             if info.isfile():
+                # The file is replaced; if that is impossible, it is overwritten.
+                with contextlib.suppress(OSError):
+                    if not ctx.files.is_mount(path):
+                        ctx.files.remove(path)
                 ctx.files.write(path, b"")
                 async for data in reader.content():
                     ctx.files.write(path, data, append=True)
-            _restore(ctx, path, info, flags)
+                _restore(ctx, path, info, flags)
+            else:
+                directories[path] = info
         except OSError as error:
             ctx.err(f"tar: {name}: Cannot open: {os_error_text(error)}\n")
             status = 2
+    # Directories get their modes last, because those may forbid writing.
+    for path, info in reversed(directories.items()):
+        try:
+            _restore(ctx, path, info, flags)
+        except OSError as error:
+            # BusyBox ignores these errors, as for "./" in a volume of root.
+            if ctx.style != "busybox":
+                ctx.err(f"tar: {info.name}: Cannot change mode: {os_error_text(error)}\n")
+                status = 2
     for name in absent:
         ctx.err(f"tar: {name}: Not found in archive\n")
         status = 2
@@ -298,7 +314,7 @@ def _restore(ctx: ShellContext, path: str, info: tarfile.TarInfo, flags: set[str
     if "m" not in flags and info.isfile():
         ctx.files.set_mtime(path, min(max(info.mtime, 0), _MAX_MTIME))
     is_exact = "p" in flags or not (ctx.uid or "umask" in flags)
-    ctx.files.set_mode(path, info.mode & 0o7777 & ~(0 if is_exact else _UMASK))
+    ctx.files.set_mode(path, info.mode & 0o7777 & ~(0 if is_exact else ctx.umask))
     if not ctx.uid and "o" not in flags:
         ctx.files.set_owner(path, (info.uid, info.gid))
 
@@ -333,7 +349,7 @@ def _make_dirs(ctx: ShellContext, path: str) -> None:
     if path in ("/", ".", "") or ctx.files.is_dir(path):
         return
     _make_dirs(ctx, posixpath.dirname(path))
-    ctx.files.make_dir(path)
+    ctx.files.make_dir(path, umask=ctx.umask & ~stat.S_IRWXU)
 
 
 COMMAND: Final = Command(

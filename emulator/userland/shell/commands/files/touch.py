@@ -10,6 +10,7 @@ from podwire.emulator.userland.shell.commands.files.common import for_each_file
 from podwire.emulator.userland.shell.commands.system.date import parse_date
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.permissions import WRITE
 
 # Files have only a modification time, and there are no links (-h).
 _SYNTAX: Final = Syntax(
@@ -28,9 +29,18 @@ async def touch(ctx: ShellContext, argv: list[str]) -> int:
     def update(name: str) -> None:
         if "a" in args and "m" not in args and ctx.files.exists(ctx.path(name)):
             return
-        ctx.files.write(ctx.path(name), b"", append=True)
+        path = ctx.path(name)
+        try:
+            if not ctx.files.is_dir(path):
+                ctx.files.write(path, b"", append=True)
+            else:
+                ctx.files.check_access(path, WRITE)
+        except PermissionError:
+            if not ctx.files.exists(path) or ctx.files.owner_of(path)[0] != ctx.uid:
+                raise
+            ctx.files.set_mtime(path, moment.timestamp())  # its owner needs no write permission
         if args.flags & {*"drt"}:
-            ctx.files.set_mtime(ctx.path(name), moment.timestamp())
+            ctx.files.set_mtime(path, moment.timestamp())
 
     return for_each_file(ctx, argv[0], names, update)
 

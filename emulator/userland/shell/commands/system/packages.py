@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
+from podwire.emulator.userland.shell.permissions import WRITE
 
 # The commands of packages, by their names in Debian, Alpine and CentOS.
 _PACKAGES: Final = {
@@ -66,6 +67,11 @@ async def manage(ctx: ShellContext, argv: list[str]) -> int:
     # One -q only hides progress bars, except in apk.
     is_quiet = len(args.values("q")) > (tool == "apt")
     out = (lambda text: None) if is_quiet else ctx.out
+    try:
+        ctx.files.check_access("/", WRITE)
+    except OSError as error:
+        ctx.err(f"{argv[0]}: cannot lock the package database: {os_error_text(error)}\n")
+        return _NOT_FOUND[tool]
     if verb in _WITHOUT_EFFECT:
         if tool == "apt" and verb == "update" and packages:
             raise OptionError("The update command takes no arguments", 100)

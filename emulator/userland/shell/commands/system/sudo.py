@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax, not_emulated
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 from podwire.emulator.userland.shell.run import run_command
 
 # sudo never prompts (-n) and always keeps the environment (-E).
@@ -26,6 +26,7 @@ async def sudo(ctx: ShellContext, argv: list[str]) -> int:
     args = _SUDO.parse(argv)
     if args.value("u", "root") not in ("root", "#0"):
         raise not_emulated("a user other than root")
+    _check_root(ctx)
     ctx = ctx.subshell()
     ctx.env["USER"] = "root"
     if "H" in args:
@@ -40,11 +41,18 @@ async def su(ctx: ShellContext, argv: list[str]) -> int:
     args = _SU.parse(argv)
     if [word for word in args.operands if word != "-"] not in ([], ["root"]):
         raise not_emulated("a user other than root")
+    _check_root(ctx)
     ctx = ctx.subshell()
     ctx.env["USER"] = "root"
     if "l" in args or "-" in args.operands:
         _log_in(ctx)
     return await run_command(ctx, ["sh", "-c", args.value("c", "")] if "c" in args else ["sh"])
+
+
+def _check_root(ctx: ShellContext) -> None:
+    """Reject a container's unprivileged user, who has no password for root."""
+    if ctx.uid:
+        raise OptionError(f"user {ctx.uid} may not become root; set runAsUser: 0 in the pod")
 
 
 def _log_in(ctx: ShellContext) -> None:

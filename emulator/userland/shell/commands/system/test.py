@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import posixpath
 import re
+import stat
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.permissions import EXECUTE, READ, WRITE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 
 _NO_NUMBER: Final = ": bad number"
+_ACCESS: Final = {"-r": READ, "-w": WRITE, "-x": EXECUTE}
+_BITS: Final = {"-u": stat.S_ISUID, "-g": stat.S_ISGID, "-k": stat.S_ISVTX}
 
 
 async def test(ctx: ShellContext, argv: list[str]) -> int:
@@ -116,10 +120,24 @@ def _unary(ctx: ShellContext, operator: str, text: str) -> bool:
             return files.exists(ctx.path(text)) and not files.is_dir(ctx.path(text))
         case "-s":
             path = ctx.path(text)
-            return files.is_dir(path) or (files.exists(path) and len(files.read(path)) > 0)
-        case "-e" | "-r" | "-w" | "-x" | "-a":
+            return files.is_dir(path) or (files.exists(path) and files.size(path) > 0)
+        case "-e" | "-a":
             return files.exists(ctx.path(text))
-        case "-L" | "-h" | "-S" | "-p" | "-b" | "-c" | "-u" | "-g" | "-k":
+        case "-r" | "-w" | "-x":
+            try:
+                files.check_access(ctx.path(text), _ACCESS[operator])
+            except OSError:
+                return False
+            return True
+        case "-u" | "-g" | "-k":
+            path = ctx.path(text)
+            return files.exists(path) and bool(files.mode_of(path) & _BITS[operator])
+        case "-O":
+            return files.exists(ctx.path(text)) and files.owner_of(ctx.path(text))[0] == ctx.uid
+        case "-G":
+            path = ctx.path(text)
+            return files.exists(path) and files.owner_of(path)[1] == ctx.groups[0]
+        case "-L" | "-h" | "-S" | "-p" | "-b" | "-c":
             return False
         case "-v":
             return text in ctx.env

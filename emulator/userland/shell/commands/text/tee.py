@@ -17,21 +17,24 @@ async def tee(ctx: ShellContext, argv: list[str]) -> int:
     devices = {"/dev/stdout": ctx.stdout, "/dev/stderr": ctx.stderr}
     streams = [ctx.stdout, *(devices[name] for name in args.operands if name in devices)]
     names = [name for name in args.operands if name not in devices]
-    try:
-        for name in names:
-            ctx.files.write(ctx.path(name), b"", append="a" in args.flags)
-        async for data in read_input(ctx, (), "tee"):
-            for stream in streams:
-                stream.write(data)
-                await stream.drain()
-            for name in names:
-                ctx.files.write(ctx.path(name), data, append=True)
-    except OSError as error:
-        if isinstance(error, BrokenPipeError):
-            raise
-        ctx.err(f"tee: {error.filename}: {os_error_text(error)}\n")
-        return 1
-    return 0
+    wanted = len(names)
+
+    def write(data: bytes, *, append: bool) -> None:
+        """Write to all files; one that fails is reported and gets no more."""
+        for name in tuple(names):
+            try:
+                ctx.files.write(ctx.path(name), data, append=append)
+            except OSError as error:
+                ctx.err(f"tee: {name}: {os_error_text(error)}\n")
+                names.remove(name)
+
+    write(b"", append="a" in args)
+    async for data in read_input(ctx, (), "tee"):
+        for stream in streams:
+            stream.write(data)
+            await stream.drain()
+        write(data, append=True)
+    return int(len(names) < wanted)
 
 
 COMMAND: Final = Command(tee, usage="tee [-a] [FILE]...", interruptible=True)
