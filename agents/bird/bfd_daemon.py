@@ -50,6 +50,7 @@ class BfdDaemon(BfdSessions):
         resolve: Callable[[int], str | None],
         name_of: Callable[[str], int | None],
         on_down: Callable[[int], None],
+        arrives: Callable[[int], bool] = lambda neighbor: True,
         ports: tuple[int, int] = (SINGLE_HOP_PORT, MULTIHOP_PORT),
         nic: str = "eth0",
         guard: PeerUidCheck = FOR_ALL,
@@ -70,6 +71,8 @@ class BfdDaemon(BfdSessions):
         self._host = host
         self._resolve = resolve
         self._name_of = name_of
+        # Whether a neighbor's packets pass the emulated machine's firewall.
+        self._arrives = arrives
         self._ports = dict(zip((False, True), ports, strict=True))
         self._listeners: dict[bool, socket.socket] = {}
         self._sender: socket.socket | None = None
@@ -143,7 +146,9 @@ class BfdDaemon(BfdSessions):
                 if senders is not None and not senders.admits(address):
                     continue
                 if multihop or _ttl(ancillary) == TTL:
-                    self._received(data, self._neighbor_at(address[0]), multihop, now)
+                    neighbor = self._neighbor_at(address[0])
+                    if neighbor is None or self._arrives(neighbor):
+                        self._received(data, neighbor, multihop, now)
 
     def _neighbor_at(self, host: str) -> int | None:
         try:

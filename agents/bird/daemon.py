@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.config import SpeakerConfig
     from podwire.agents.bird.core.speaker import Speaker
     from podwire.agents.bird.emulated_tcp import EmulatedTcp
+    from podwire.agents.bird.shortcut import SessionShortcut
 
 Address = tuple[str, int]
 
@@ -54,11 +55,13 @@ class BirdDaemon:
         patience_s: float = 0.0,
         is_expected: Callable[[str], bool] = lambda host: False,
         emulated: EmulatedTcp | None = None,
+        shortcut: SessionShortcut | None = None,
         gate: Gate | None = None,
         host_port: Callable[[int], int] = lambda port: port,
     ) -> None:
         """``local_host`` is the host address to dial from, ``emulated`` a second way to neighbours.
 
+        With ``shortcut``, sessions with other nodes can move from the first way to the second.
         ``host_port`` translates a neighbour's configured port to the one of its host socket.
         ``listen`` may be a socket that listens already.  ``patience_s`` is how long a connection of
         a neighbour that is not configured yet is kept open: two nodes learn of each other at
@@ -78,6 +81,8 @@ class BirdDaemon:
         self._host_port = host_port
         self._on_event = on_event
         self._emulated = emulated
+        self._shortcut = shortcut
+        self._emulated_port = BGP_PORT
         self._server: asyncio.Server | None = None
         # Listens at the port of the configuration, if that is not the one of ``listen``.
         self._second_server: asyncio.Server | None = None
@@ -88,8 +93,6 @@ class BirdDaemon:
         self._md5_keys: dict[str, str] = {}
         # Called when they change, with the key for each neighbor's address on the host.
         self.on_keys: Callable[[dict[str, str]], None] = lambda keys: None
-        # Called when a session sends or receives.
-        self.on_data: Callable[[], None] = lambda: None
         self._is_simulated = bool(getattr(self.loop, "fabric", None))
         self._has_warned = False
         self._timer: asyncio.TimerHandle | None = None
@@ -127,11 +130,11 @@ class BirdDaemon:
     async def _start_server(self, where: Address | socket.socket) -> None:
         if not isinstance(where, tuple):
             self._server = await self.loop.create_server(
-                lambda: TcpConnection(self, None), sock=where, backlog=BACKLOG
+                self._accepting, sock=where, backlog=BACKLOG
             )
         else:
             self._server = await self.loop.create_server(
-                lambda: TcpConnection(self, None), *where, reuse_address=True, backlog=BACKLOG
+                self._accepting, *where, reuse_address=True, backlog=BACKLOG
             )
         self._update_keys()
 
@@ -142,15 +145,22 @@ class BirdDaemon:
             self._second_server = None
         if where is not None:
             self._second_server = await self.loop.create_server(
-                lambda: TcpConnection(self, None), sock=where, backlog=BACKLOG
+                self._accepting, sock=where, backlog=BACKLOG
             )
             self._md5_keys = {}
             self._update_keys()
 
     def listen_emulated(self, port: int) -> None:
         """Accept connections of the emulated network at this port only."""
+        self._emulated_port = port
         if self._emulated is not None:
             self._emulated.start(lambda: TcpConnection(self, None, is_emulated=True), port)
+
+    def _accepting(self) -> asyncio.Protocol:
+        tcp = TcpConnection(self, None)
+        if self._shortcut is None:
+            return tcp
+        return self._shortcut.accepted(tcp, self._emulated_port, self._is_protected)
 
     def _listeners(self) -> list[socket.socket]:
         """Return the listening sockets on the host."""
@@ -278,7 +288,6 @@ class BirdDaemon:
                 tcp = self._tcp_connections.get(number)
                 if tcp is not None:
                     tcp.write(data)
-                    self.on_data()
             # Only the present events: output that follows from them must be sent before the next
             # ones.
             events = speaker.take_events()
@@ -374,10 +383,10 @@ class BirdDaemon:
             return await emulated.connect(dial, lambda: TcpConnection(self, dial.connection))
         if dial.port is not None:
             port = self._host_port(dial.port)
+        tcp = TcpConnection(self, dial.connection)
+        protocol = tcp if self._shortcut is None else self._shortcut.dialed(tcp, host, dial.port)
         if not isinstance(loop, asyncio.SelectorEventLoop) or self._is_simulated:
-            _, tcp = await loop.create_connection(
-                lambda: TcpConnection(self, dial.connection), host, port
-            )
+            await loop.create_connection(lambda: protocol, host, port)
             return tcp
         local = self._local_host
         if local is None and self._resolve == self._as_it_is:
@@ -385,9 +394,7 @@ class BirdDaemon:
         sock = await dial_tcp(dial, (host, port), local)
         self._completed_dials += 1
         try:
-            _, tcp = await loop.create_connection(
-                lambda: TcpConnection(self, dial.connection), sock=sock
-            )
+            await loop.create_connection(lambda: protocol, sock=sock)
         except BaseException:
             sock.close()
             raise

@@ -27,7 +27,6 @@ class TcpConnectionOwner(Protocol):
 
     speaker: Speaker
     gate: Gate
-    on_data: Callable[[], None]
 
     def do(self, what: Callable[[], object]) -> None:
         """Pass an input to the core and handle its output."""
@@ -132,7 +131,6 @@ class TcpConnection(asyncio.Protocol):
         if owner.gate.holds(lambda: self._catch_up(data)):
             self._transport.pause_reading()
         else:
-            owner.on_data()
             owner.do_now(lambda: owner.speaker.receive_data(number, data, now=self._loop.time()))
 
     def _catch_up(self, data: bytes) -> None:

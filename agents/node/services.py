@@ -10,11 +10,13 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.cni.chains import CniRuntime
+from podwire.agents.kubelet.config import KUBELET_PORT
 from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
 from podwire.agents.node.cni_files import prepare_cni_files
 from podwire.agents.node.faults import NodeFaults
+from podwire.agents.node.host_traffic_gate import HostTrafficGate
 from podwire.agents.node.kubelet import kubelet_config, node_annotations
 from podwire.agents.node.late_join import until_others_are_used
 from podwire.agents.node.listeners import emulated_listeners, real_listeners
@@ -87,6 +89,7 @@ class Services:
         self._platform = platform
         self.kernel = kernel
         self.uplink = uplink
+        self._host_traffic = HostTrafficGate(uplink.shortcut)
         self._routes = RouteNotices((layer.main for layer in kernel.root.layers()), env)
         self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
@@ -367,6 +370,8 @@ class Services:
             nodes_changed=uplink.peers_changed,
             servers=uplink.servers,
             links=uplink.links,
+            shortcut=uplink.shortcut,
+            passes=self._host_traffic.passes,
             renew_pods=self.renew_pods,
             renew_pods_within=self._renew_pods,
             annotations_changed=self._report_annotations,
@@ -501,9 +506,12 @@ class Services:
 
     async def _until_reachable(self) -> None:
         """Return when packets pass between this node and the API server."""
-        for relay in self.config.relays:
+        config = self.config
+        for relay in config.relays:
             if relay.name == "controlplane":
                 await self.uplink.links.until_up(relay.ip)
+                if relay in config.emulated_relays:
+                    await self._host_traffic.until_accepted(relay.ip, config.ip, KUBELET_PORT)
 
     def host_namespaces(self) -> HostNamespaces:
         """Return the host network namespaces of real programs, which few nodes have."""

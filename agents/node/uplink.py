@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.boundary.early_ports import EarlyPorts
 from podwire.agents.node.boundary.host_ports import HostPorts
 from podwire.agents.node.boundary.node_ports import NodePorts
+from podwire.agents.node.boundary.server_shortcut import ServerShortcut
 from podwire.agents.node.boundary.stack import BoundaryStack
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
@@ -15,9 +16,9 @@ from podwire.agents.node_base.links import Links
 from podwire.agents.node_base.underlay_map import UnderlayEntry, changes
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, format_mac, parse_address, parse_ip
+from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.aio.shortcut import Shortcut
 from podwire.emulator.net.aio.stack import StackNetwork
-from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.topology import MANAGEMENT_NIC
 
@@ -76,9 +77,12 @@ class Uplink:
         self.barrier = StartupBarrier(is_over=not env.gathers)
         hosts = {config.name: [format_ip(ip) for ip in (config.ip, config.ip6) if ip]}
         self.network = StackNetwork(kernel.root, asyncio.get_running_loop(), hosts=hosts)
+        self.shortcut = Shortcut(kernel.root, eth0.mtu, self.links.are_impaired, self._mac_of)
+        if config.emulates_control:
+            self.shortcut.leave()
+        self.links.on_change.append(self.shortcut.review)
         # For the clients of the API server and etcd.
-        self.servers = _server_network(config, self.network, self.links)
-        self.links.on_change.append(self.servers.close_direct)
+        self.servers = ServerShortcut(config, self.network, self.boundary, self.shortcut).servers
         self.node_ports = NodePorts(
             self.boundary.network,
             node_ip=format_ip(config.ip),
@@ -96,6 +100,15 @@ class Uplink:
             listed = PortList(config.port_lists, config.host + PORTS, env.log)
             self.node_ports.on_applied = listed.write
         self.host_ports = HostPorts(self.node_ports, self._early_ports, min(config.families))
+
+    def _mac_of(self, ip: int) -> bytes | None:
+        """Return what a machine on the NIC's link answers to ARP, if that is known."""
+        if ip in self.boundary.own_addresses:
+            return self.boundary.device.mac
+        if ip in self._config.machine.addresses:
+            return self.nic.mac
+        planned = self._config.topology.by_address.get(ip)
+        return None if planned is None else planned.nic.mac
 
     def _addresses_of(self, name: str) -> list[int]:
         """Return the addresses that the boundary stack's name server gives a machine."""
@@ -195,17 +208,3 @@ class Uplink:
         self._early_ports.close()
         await self.boundary.close()
         await self.transport.close()
-
-
-def _server_network(config: NodeConfig, network: StackNetwork, links: Links) -> ServerNetwork:
-    """The network for clients of the API server and etcd."""
-    servers = [
-        Server(each.host, each.host_port, format_ip(each.ip), each.port, each.socket, each.via)
-        for each in config.relays
-    ]
-    emulated = {format_ip(each.ip) for each in config.emulated_relays}
-    return ServerNetwork(
-        network,
-        servers,
-        lambda ip: ip in emulated or links.are_impaired(parse_address(ip)),
-    )

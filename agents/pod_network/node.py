@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.aio.shortcut import Shortcut
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
@@ -105,6 +106,11 @@ class Machine:
     servers: ServerNetwork | None = None
     # The node's link faults (``podwire cut``); needed only for host sockets.
     links: Links | None = None
+    # Lets sessions between nodes use the host's sockets while nothing can tell.
+    shortcut: Shortcut | None = None
+    # ``passes(proto, src, dst, port, is_incoming)``: whether the node's links, routes and rules
+    # would let a datagram through that a daemon exchanges on the host's sockets.
+    passes: Callable[[int, int, int, int, bool], bool] = lambda *packet: True
     renew_pods: Callable[[Iterable[str]], None] = lambda sandbox_ids: None
     # Maps the emulated address of a machine that has sent packets to its real address.
     real_address: Callable[[str], str | None] = lambda ip: None

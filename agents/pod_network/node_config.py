@@ -96,9 +96,8 @@ class NodeConfig:
     # False: the node runs only the pod network's daemons, and the caller creates its pods.
     runs_kubernetes: bool = True
     docker_bridge: tuple[int, int] | None = None
-    # ``controlTraffic: emulated``: clients of the API server and etcd, and BGP sessions with other
-    # nodes, use the node's emulated network; else the host's, except while their link is cut.
-    emulates_control: bool = True
+    # ``controlTraffic: emulated``: the node never uses the shortcut (``net/aio/shortcut.py``).
+    emulates_control: bool = False
     era: Era = MODERN
     cluster_domain: str = "cluster.local"
     max_pods: int = 110
@@ -275,10 +274,10 @@ class NodeConfig:
 
     @property
     def emulated_relays(self) -> tuple[Relay, ...]:
-        """The servers that the daemons reach over the emulated network even without a fault."""
-        if self.emulates_control:
-            return self.relays
-        return self.shared_relays if self.has_routed_control else ()
+        """The servers whose traffic is subject to the node's routes and rules."""
+        if self.topology.is_routed and not self.has_routed_control:
+            return tuple(each for each in self.relays if each not in self.shared_relays)
+        return self.relays
 
     @property
     def has_routed_control(self) -> bool:

@@ -36,15 +36,13 @@ class _Burst:
 class Notices:
     """Limits and logs events; needs a running event loop."""
 
-    __slots__ = ("_bursts", "_unreachable_since", "exchanged_at", "lapses", "logs_routine")
+    __slots__ = ("_bursts", "_unreachable_since", "lapses", "logs_routine")
 
     def __init__(self, *, logs_routine: bool = True) -> None:
         """For ``logs_routine`` see ``RoleEnv.log_routine``."""
         self.logs_routine = logs_routine
         # On the loop's clock.
         self.lapses = Lapses()
-        # When routing information was last sent or received, by protocol; on the same clock.
-        self.exchanged_at: dict[str, float] = {}
         self._bursts: dict[str, _Burst] = {}
         # Unreachable server -> since when, on the loop's clock, and why.
         self._unreachable_since: dict[str, tuple[float, str]] = {}
@@ -73,10 +71,6 @@ class Notices:
             burst.log.log(burst.level, "%s: %s", kind, burst.last)
         elif more > 1:
             burst.log.log(burst.level, "%s: %d more, most recent: %s", kind, more, burst.last)
-
-    def note_exchange(self, protocol: str) -> None:
-        """Record that the pod network has just used "BGP" or "etcd"."""
-        self.exchanged_at[protocol] = asyncio.get_running_loop().time()
 
     def outage(self, server: str) -> tuple[float, str] | None:
         """Return since when a server has not responded, on the loop's clock, and why; or None."""

@@ -196,7 +196,14 @@ class ClientConnection(asyncio.Protocol):
         # new connection is of no use while it hangs.
         is_local = str((transport.get_extra_info("peername") or ("",))[0]).startswith("127.")
         self._pings = not (is_local and self._keepalive is ONE_ENDPOINT)
+        # A node's connection can move from there to the emulated network.
+        if (on_move := transport.get_extra_info("on_move")) is not None:
+            on_move(self._start_pinging)
         self._write()
+
+    def _start_pinging(self) -> None:
+        self._pings = True
+        self._began()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None

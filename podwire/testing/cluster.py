@@ -66,10 +66,9 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     ``kube-scheduler``, which then run instead of the built-in control plane.  It needs real time.
     ``""`` selects the built-in control plane, whatever the cluster file has.
 
-    ``control_traffic="emulated"`` sends BGP sessions and the nodes' requests to etcd and the API
-    server over the emulated network, where captures show them and firewall rules apply.  Without
-    ``file``, the default is ``"host"``, which starts faster.  With it, the default is ``"auto"``,
-    which emulates them for up to five nodes.
+    ``control_traffic="emulated"`` makes the nodes' packet counters include BGP sessions and
+    requests to etcd and the API server from the start, which is slower.  Captures, firewall rules
+    and faults apply to that traffic with any value.
 
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.

@@ -166,8 +166,7 @@ class ClusterFaults(ClusterObjects):
         self, where: str, interface: str, namespace: str
     ) -> AsyncGenerator[list[CapturedPacket]]:
         namespace, where = await locate_pod(self._api.client, where, namespace)
-        capture = self._machines.capture(self._api.client, namespace, where, interface)
-        async with self._shortcut.checking(capture, self._machines, where, interface) as packets:
+        async with self._machines.capture(self._api.client, namespace, where, interface) as packets:
             yield packets
 
     @fault

@@ -19,7 +19,6 @@ from podwire.testing.journal import Journal, is_failure
 from podwire.testing.observer import current_observer
 from podwire.testing.search.plan import ChaosPlan
 from podwire.testing.serving.supervision import Supervision
-from podwire.testing.shortcut_warning import ShortcutWarning
 from podwire.testing.stopped_loops import explain, stopped_replicas
 from podwire.testing.unawaited import reject_unused
 
@@ -39,10 +38,7 @@ class ClusterLifecycle:
 
     def __init__(self, file: object, options: ClusterOptions, time: str) -> None:
         self.name = options.name or f"test-{os.urandom(4).hex()}"
-        given, traffic = GivenFile.of(file), options.control_traffic
-        if file is None and traffic is None:
-            # Over the emulated network, requests to the API server take half of a node's start.
-            options = options._replace(control_traffic="host")
+        given = GivenFile.of(file)
         self._machines: Machines
         if time == "virtual":
             from podwire.cluster.spec.cluster_file import kubernetes_option, read_spec
@@ -65,8 +61,6 @@ class ClusterLifecycle:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
         self._machines.network_argument = options.network
         fields = given.fields()
-        traffic = traffic or fields.get("controlTraffic")
-        self._shortcut = ShortcutWarning(is_chosen=traffic in ("emulated", "host"))
         self.has_dns = options.dns is not False and fields.get("dns") is not False
         # Whether programs can resolve names.
         self._dns_answers = False

@@ -21,7 +21,6 @@ from podwire.testing.conditions import (
     parse_condition,
     why_unreachable,
 )
-from podwire.testing.event_loop import running_loop
 from podwire.testing.known_exits import Awareness
 from podwire.testing.objects import read_manifest
 from podwire.testing.watches import time_limit, until, until_served
@@ -215,9 +214,7 @@ class ClusterObjects(ClusterLifecycle):
             check_text("exec", word, "pass each word as a separate argument")
         if (machine := self._machines.find(where)) is not None:
             self._machines.counted_faults.note_command(machine["name"])
-            command, began_at = " ".join((*argv, stdin)), running_loop().time()
             done = await self._machines.run_on_node(where, argv, stdin)
-            await self._shortcut.check_command(self._machines, where, command, began_at)
         else:
             api = self._api.client
             async with advised(self._api, namespace):

@@ -4,29 +4,32 @@
 
 import os
 import ssl
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable
+from collections.abc import Callable
+from collections.abc import Mapping
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any, Literal, TypeVar, overload
-
-from podwire import (
-    CapturedPacket,
-    Change,
-    Chaos,
-    Cluster,
-    Completed,
-    Finding,
-    InjectedFault,
-    Manifest,
-    Matrix,
-    Object,
-    Program,
-    Replica,
-    SyncProcess,
-    Timetable,
-    Topology,
-    Trace,
-)
+from typing import Any
+from typing import Literal
+from typing import TypeVar
+from typing import overload
+from podwire import CapturedPacket
+from podwire import Change
+from podwire import Chaos
+from podwire import Cluster
+from podwire import Completed
+from podwire import Finding
+from podwire import InjectedFault
+from podwire import Manifest
+from podwire import Matrix
+from podwire import Object
+from podwire import Program
+from podwire import Replica
+from podwire import SyncProcess
+from podwire import Timetable
+from podwire import Topology
+from podwire import Trace
 
 T = TypeVar("T")
 
@@ -357,6 +360,7 @@ class SyncMethods:
         pod: str = "",
         node: str = "",
         namespace: str = "default",
+        service_account: str = "",
         may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:

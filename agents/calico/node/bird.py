@@ -18,6 +18,7 @@ from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.server import BirdControl
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
+from podwire.agents.bird.shortcut import SessionShortcut
 from podwire.agents.bird.wire_speaker import WireSpeaker
 from podwire.agents.calico.node.readiness import until_established
 from podwire.agents.calico.resources.net import bird_name
@@ -25,6 +26,7 @@ from podwire.agents.calico.settings import bird_ctl
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.stack.packet import UDP
 
 if TYPE_CHECKING:
     import socket
@@ -70,7 +72,7 @@ def link_address(machine: topology.Machine, neighbor: int) -> int:
 class NodeBird(WireSpeaker):
     """Keeps bird or bird6 running; neighbours are identified by their emulated addresses.
 
-    Unlike its base class, it uses the host's sockets for sessions between nodes where it can.
+    Unlike its base class, it uses the host's sockets for sessions between nodes (the shortcut).
     These identify a neighbor by its host address, so on a shared host it listens on none of them.
     """
 
@@ -89,12 +91,13 @@ class NodeBird(WireSpeaker):
         # The node's BGP address is one that a user has added, which the host's sockets lack.
         self.has_added_address = False
         self._links = machine.links
+        self._passes = machine.passes
         self._guard = machine.env.guard
         self._log = machine.env.log
         self._has_warned = False
         # The emulated neighbors whose sessions need the host's sockets.
         self._protected: set[int] = set()
-        if machine.links is not None:
+        if machine.links is not None and self._is_routed:
             machine.links.on_change.append(self._links_changed)
         self.configured = asyncio.Event()
         # Set with every configuration, as the port to listen on may have changed.
@@ -107,6 +110,12 @@ class NodeBird(WireSpeaker):
         # Links are known by the nodes' IPv4 addresses.
         self._ipv4_of: dict[int, int] = {}
         self._by_host: dict[str, int] = {}
+        self._shortcut: SessionShortcut | None = None
+        if machine.shortcut is not None and not self._is_routed:
+            own_ip = self._node.ip if version == 4 else self._node.ip6
+            self._shortcut = SessionShortcut(
+                machine.shortcut, machine.sockets, own_ip, self._by_host.get, self._node.is_node
+            )
         self._names: dict[int, str] = {}
         if self._is_routed:
             self._names = {ip: each.name for ip, each in machine.config.topology.by_address.items()}
@@ -236,12 +245,12 @@ class NodeBird(WireSpeaker):
             # A node whose underlay entry is not read yet, or has expired while it was starved.
             is_expected=lambda host: host not in self._by_host and self._node.is_node(host),
             emulated=self._emulated,
+            shortcut=self._shortcut,
             host_port=self._host_port,
             gate=env.gate,
         )
 
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
-        daemon.on_data = lambda: env.notices.note_exchange("BGP")
         # A node has one list of keys, so only one of its speakers writes it.
         if self._node.port_lists is not None and self.version == min(self._node.families):
             from podwire.agents.node_base.port_list import KEYS, PortList
@@ -308,6 +317,7 @@ class NodeBird(WireSpeaker):
             env.log,
             resolve=self._bfd_host_of,
             name_of=self._neighbor_at,
+            arrives=lambda ip: self._passes_bfd(ip, is_incoming=True),
             on_down=self._bfd_down,
             guard=env.guard,
             is_node=self._node.is_node,
@@ -361,13 +371,11 @@ class NodeBird(WireSpeaker):
         """True for nodes if the session's packets take the emulated network."""
         if self._is_routed or self.has_added_address:
             return ip >> 24 != _LOOPBACK
-        links = self._links
-        is_broken = links is not None and links.are_impaired(self._ipv4_of.get(ip, ip))
-        node = self._node
-        return ip in self._by_ip and (node.emulates_control or node.shared_host or is_broken)
+        shortcut = None if self._node.shared_host else self._shortcut
+        return ip in self._by_ip and (shortcut is None or not shortcut.leads_to(ip))
 
     def _links_changed(self) -> None:
-        """Let sessions over the host's network fall silent whose links were cut."""
+        """Silence the protected sessions of a routed cluster whose links were cut."""
         if self._daemon is None or self._links is None:
             return
         drops_all_from = self._links.drops_all_from
@@ -384,7 +392,13 @@ class NodeBird(WireSpeaker):
         found = self._resolve(ip)
         if found is None or (self._links is not None and self._links.lose_next(ip)):
             return None
-        return found[0]
+        return found[0] if self._passes_bfd(ip, is_incoming=False) else None
+
+    def _passes_bfd(self, ip: int, *, is_incoming: bool) -> bool:
+        from podwire.agents.bird.core.monitoring.bfd import SINGLE_HOP_PORT
+
+        ends = (ip, self._node.ip) if is_incoming else (self._node.ip, ip)
+        return ip >> 24 == _LOOPBACK or self._passes(UDP, *ends, SINGLE_HOP_PORT, is_incoming)
 
     def _neighbor_at(self, host: str) -> int | None:
         known = self._by_host.get(host)

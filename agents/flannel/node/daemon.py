@@ -389,8 +389,6 @@ class _Flanneld:
             self._registry.subnets_prefix, prefix=True, start_revision=start_revision
         ) as batches:
             async for batch in batches:
-                if batch.events:
-                    self._env.notices.note_exchange(ETCD)
                 await self._env.gate.before_sync()
                 self._apply_events(batch.events)
 

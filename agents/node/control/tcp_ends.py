@@ -26,6 +26,7 @@ def list_ends(call: Call, name: str, kernel: Kernel, services: Services) -> TcpE
     """Return all sockets, each with the sides of a link that it belongs to."""
     (link,) = from_json([call.param("link", dict)])
     assert isinstance(link, LinkFault)
+    kernel.expose(kernel.root)
     places = [(kernel.root, machine(name))]
     for worker in () if services.kubelet is None else services.kubelet.workers.values():
         if worker.sandbox is not None and not worker.pod.host_network:

@@ -511,15 +511,6 @@ class NodeHistory(TypedDict):
     changes: list[NodeChange]
 
 
-class Bypassed(TypedDict):
-    """What differs on a node because its control traffic uses the host's sockets."""
-
-    # The seconds since the pod network last used "BGP" or "etcd" there.
-    idle_s: dict[str, float]
-    # The firewall rules that would block that traffic on the emulated network.
-    rules: list[Blocked]
-
-
 class NodeState(VersionState):
     """A node or client at one moment, with the kernel's state of the primary IP version."""
 

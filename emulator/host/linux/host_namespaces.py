@@ -116,6 +116,7 @@ class HostNamespaces:
 
         Raises PodwireError if the host does not allow it, UsageError if ``ns`` has no eth0.
         """
+        ns.kernel.expose(ns)
         async with self._lock:
             found = self._host_namespaces.get(ns.name)
             if found is None or found.ns is not ns:

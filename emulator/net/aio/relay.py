@@ -62,6 +62,18 @@ class Relays:
 
         return lambda: _Accepted(start, report, self._open)
 
+    def splice(self, accepted: asyncio.Transport, dialed: asyncio.Transport, what: str) -> None:
+        """Join two connections that are open already."""
+
+        def start(protocol: asyncio.Protocol, _: object) -> Callable[[], object]:
+            dialed.set_protocol(protocol)
+            protocol.connection_made(dialed)
+            return lambda: None
+
+        protocol = self.factory_without_tasks(start, what)()
+        accepted.set_protocol(protocol)
+        protocol.connection_made(accepted)
+
     def cancel(self) -> None:
         """End all of them."""
         for accepted in [*self._open]:
@@ -124,7 +136,7 @@ class _End(asyncio.Protocol):
         other = self._other
         if other is None or (far := other._transport) is None:
             return True
-        if other._has_eof:
+        if other._has_eof or not far.can_write_eof():
             self.close()
             return True
         try:

@@ -312,6 +312,13 @@ class StackNetwork(AsyncioNetwork):
             raise
         return transport, protocol
 
+    def adopt(self, connection: TcpConnection) -> StackTransport:
+        """Return a transport for a restored connection; give it a protocol before the next turn."""
+        transport = StackTransport(self._pumps, connection, asyncio.Protocol())
+        self.descriptors.add(transport)
+        transport.start_now()
+        return transport
+
     def _end_call(self, call: CallRecord | None, connection: TcpConnection) -> None:
         """Record the result of a handshake."""
         if call is None or self.call_log is None:

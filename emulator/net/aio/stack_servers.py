@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import weakref
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from podwire.emulator.base.owner import CURRENT_OWNER, SERVER_CLIENT
@@ -13,6 +12,7 @@ if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import Callable, Iterable
 
+    from podwire.emulator.net.aio.layer import Layer
     from podwire.emulator.net.aio.stack import StackNetwork
 
     P = TypeVar("P", bound=asyncio.BaseProtocol)
@@ -48,7 +48,8 @@ class ServerNetwork:
     """Connects to servers by their real addresses, over the emulated network.
 
     If ``is_emulated`` is False for a server's emulated address, the host's network is used, and
-    for unknown servers always.
+    for unknown servers always.  ``movable(protocol, server, has_tls)`` then returns the layer that
+    can take the connection to the emulated network later.
     """
 
     def __init__(
@@ -56,14 +57,12 @@ class ServerNetwork:
         network: StackNetwork,
         servers: Iterable[Server],
         is_emulated: Callable[[str], bool],
+        movable: Callable[[asyncio.BaseProtocol, Server, bool], Layer],
     ) -> None:
         self._network = network
         self._servers = {(server.host, server.host_port): server for server in servers}
         self._is_emulated = is_emulated
-        # Connections over the host's network, with the server's emulated address.
-        self._direct: weakref.WeakKeyDictionary[asyncio.Transport, str] = (
-            weakref.WeakKeyDictionary()
-        )
+        self._movable = movable
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -96,21 +95,18 @@ class ServerNetwork:
                 )
             finally:
                 CURRENT_OWNER.set(caller)
-        if server is not None and server.socket:
+        if server is None:
+            return await self.loop.create_connection(
+                factory, host, port, ssl=ssl, server_hostname=server_hostname
+            )
+        protocol = factory()
+        layer = self._movable(protocol, server, ssl is not None)
+        if server.socket:
             # It is not there while the server starts again: then its port lets clients wait.
             with contextlib.suppress(OSError):
-                transport, protocol = await self.loop.create_unix_connection(factory, server.socket)
-                self._direct[transport] = server.ip
-                return transport, protocol
-        transport, protocol = await self.loop.create_connection(
-            factory, host, port, ssl=ssl, server_hostname=server_hostname
+                await self.loop.create_unix_connection(lambda: layer, server.socket)
+                return layer, protocol
+        await self.loop.create_connection(
+            lambda: layer, host, port, ssl=ssl, server_hostname=server_hostname
         )
-        if server is not None:
-            self._direct[transport] = server.ip
-        return transport, protocol
-
-    def close_direct(self) -> None:
-        """Close the host's connections to servers that are reached by the emulated network now."""
-        for transport, ip in list(self._direct.items()):
-            if self._is_emulated(ip):
-                transport.abort()
+        return layer, protocol

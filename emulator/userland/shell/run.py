@@ -85,6 +85,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
     """
     if not argv:
         return 0
+    ctx.kernel.expose(ctx.ns)
     try:
         return await _run(ctx, argv)
     except Exception as error:

@@ -7,7 +7,7 @@ from podwire import Cluster
 pytestmark = pytest.mark.asyncio
 
 
-@pytest.mark.podwire(nodes=1, network="calico", control_traffic="emulated", time="virtual")
+@pytest.mark.podwire(nodes=1, network="calico", time="virtual")
 async def test_a_new_node_announces_its_block(podwire_cluster: Cluster) -> None:
     old = podwire_cluster.node("node-0")
     async with podwire_cluster.capture(old.name) as packets:

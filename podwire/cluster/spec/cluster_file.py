@@ -81,9 +81,6 @@ if TYPE_CHECKING:
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
 DEFAULT_NODE_COUNT: Final = 3
-# Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
-# CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
-MAX_EMULATED_CONTROL: Final = 5
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
@@ -112,7 +109,7 @@ class ClusterSpec:
     docker_bridge: Address | None = field(default=None, metadata=_fixed("dockerBridge"))
     etcd_access: EtcdAccess = NO_ACCESS
     # Requests to the API server and etcd and BGP sessions take the emulated network.
-    emulates_control: bool = field(default=True, metadata=_fixed("controlTraffic"))
+    emulates_control: bool = field(default=False, metadata=_fixed("controlTraffic"))
     # Other users of the host can use servers without credentials, such as etcd.
     is_open: bool = False
     # Cluster DNS is installed; names outside the cluster are resolved by the host.
@@ -265,10 +262,9 @@ def _read_document(document: Any, options: ClusterOptions) -> ClusterSpec:
     traffic = options.control_traffic or traffic_in_file
     spec = _with_settings(spec, top, options)
     spec = with_machines(spec, top, options, asked, layout)
-    is_small = len(spec.nodes) <= MAX_EMULATED_CONTROL
     spec = replace(
         spec,
-        emulates_control=traffic == "emulated" or (traffic == "auto" and is_small),
+        emulates_control=traffic == "emulated",
         addons=read_addons(Fields(top.get("addons", {}), "addons")),
     )
     _declare_custom_fields(top)

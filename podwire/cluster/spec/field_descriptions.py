@@ -128,9 +128,8 @@ DESCRIPTIONS: Final = {
     "etcd.cert": "The file with the client certificate for the external etcd.",
     "etcd.key": "The file with the private key of `cert`.",
     "controlTraffic": (
-        "The path of BGP sessions and of requests to the API server and etcd: the `emulated` "
-        "network, where firewalls apply to them, or the `host`'s sockets. `auto` uses the "
-        "emulated network for up to 5 nodes."
+        "When the packets of BGP and of requests to the API server and etcd are emulated: with "
+        "`emulated` from the start, otherwise as soon as anything could notice them."
     ),
     "open": "Allow other users of the host to connect to etcd and all other ports.",
     "systemPods": (

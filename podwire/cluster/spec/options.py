@@ -295,9 +295,8 @@ FLAGS: Final = {
     "timings": _mapping_flag("timings", read_timings, "notReadyAfter=2s"),
     "control_traffic": Flag(
         "--control-traffic",
-        "how nodes reach the API server and etcd: over the emulated network (emulated), or over "
-        "host sockets (host), which starts faster (default: auto, which is emulated for up to 5 "
-        "nodes)",
+        "emulate the packets of BGP and of requests to the API server and etcd from the start "
+        "(emulated), or as soon as anything could notice them (auto or host; default: auto)",
         choices=CONTROL_TRAFFIC,
     ),
 }

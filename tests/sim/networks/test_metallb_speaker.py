@@ -217,7 +217,6 @@ def allow_list(port: int) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize(("network", "usual_port"), [("flannel", 7946), ("gossip", 7947)])
 @pytest.mark.thorough("gossip-7947")
-@pytest.mark.filterwarnings("ignore:the rule .* does not block the API server")
 def test_a_firewall_may_admit_the_built_in_speakers_by_either_port(
     network: str, usual_port: int
 ) -> None:

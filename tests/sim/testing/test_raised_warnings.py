@@ -29,14 +29,3 @@ async def test_a_node_is_added(podwire_cluster: Cluster) -> None:
     with pytest.raises(PodwireWarning, match="is also the address of controlplane"):
         await podwire_cluster.add_node(ip="172.17.4.101")
     assert podwire_cluster.nodes == ("node-0", "node-1")
-
-
-async def test_a_rule_that_misses_control_traffic(podwire_cluster: Cluster) -> None:
-    with pytest.raises(PodwireWarning, match="control traffic bypasses"):
-        await podwire_cluster.exec("node-0", "iptables", "-I", "OUTPUT", "-j", "DROP")
-
-
-async def test_a_capture_that_misses_control_traffic(podwire_cluster: Cluster) -> None:
-    with pytest.raises(PodwireWarning, match="lacks its etcd packets"):
-        async with podwire_cluster.capture("node-0"):
-            await podwire_cluster.add_node()

@@ -19,6 +19,7 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.resources import Registry
 from podwire.emulator.kube.client.heartbeats import KubeletClient
+from podwire.emulator.net.aio.layer import Layer
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork, Via
 from tests.support.apiserver.api_servers import free_port
 
@@ -61,10 +62,15 @@ class _NoEmulation:
         return asyncio.get_running_loop()
 
 
+def direct(protocol: asyncio.BaseProtocol, server: Server, has_tls: bool) -> Layer:
+    """Return the layer of a connection that never moves."""
+    return Layer(protocol)
+
+
 def node_client(hub: ApiHubConfig, token: str = "", *, tls: bool = True) -> KubeletClient:
     """A kubelet's client, at the hub's port or at its Unix socket."""
     url = URL(hub.server.server)
     via = Via(*hub.address, client_context(hub.server.ca_pem), "127.0.0.1")
     server = Server(url.raw_host or "", url.port or 0, "", 0, "" if tls else hub.socket, via)
-    network = ServerNetwork(cast("Any", _NoEmulation()), [server], lambda _: False)
+    network = ServerNetwork(cast("Any", _NoEmulation()), [server], lambda _: False, direct)
     return KubeletClient(replace(hub.server, token=token or hub.server.token), network=network)

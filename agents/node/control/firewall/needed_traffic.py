@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import re
 import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -92,23 +91,6 @@ def blocked(
     return known[1]
 
 
-def bypassed_rules(
-    config: NodeConfig, kernel: Kernel, machines: Mapping[int, str], unused: Collection[str]
-) -> list[Blocked]:
-    """Return the control traffic that would be blocked if it used the emulated network."""
-    emulating = dataclasses.replace(config, emulates_control=True)
-    found: list[Blocked] = []
-    for version in config.families:
-        check = _Check(config, kernel, version)
-        emulated = list(_needs(config, kernel, machines, (), version, unused))
-        for need in _needs(emulating, kernel, machines, (), version, unused):
-            # Requests to the kubelet use the host's sockets with either setting.
-            if need not in emulated and need.affects != "kubelet":
-                check.local(need)
-        found += check.found.values()
-    return found
-
-
 def _pod_ports(kernel: Kernel, version: int) -> list[tuple[int, str, int]]:
     """Return the address, protocol and port of each pod's servers, and port 0 for each pod."""
     found = []
@@ -142,12 +124,11 @@ def _needs(
         if version == 4
         else {known[n].ip6: n for n in nodes.values() if n in known and known[n].ip6}
     )
-    is_routed = config.topology.is_routed
     for relay in config.emulated_relays:
         if _is_used(relay, config):
             server = {relay.ip: relay.name}
             yield _Need(*_SERVERS[relay.name], "tcp", relay.port, "client", server)
-            if relay.name == "controlplane" and config.emulates_control:
+            if relay.name == "controlplane":
                 yield _Need("the kubelet", "kubelet", "tcp", KUBELET_PORT, "server", server)
     for protocol, port in node_ports[:MAX_PORTS]:
         if protocol in _PROTOCOLS:
@@ -156,11 +137,10 @@ def _needs(
     # A network's first unit spreads its routes.
     spreads_routes = not any(each in unused for each in network.units[:1])
     for each in (each for each in network.traffic() if each.carries_pods or spreads_routes):
-        if each.carries_pods or config.emulates_control or network.discovers_nodes or is_routed:
-            affects = "pods" if each.carries_pods else "routes"
-            # Only BGP has sessions for each IP version.
-            ends = peers if each.port == _BGP_PORT else nodes
-            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends, each.session)
+        affects = "pods" if each.carries_pods else "routes"
+        # Only BGP has sessions for each IP version.
+        ends = peers if each.port == _BGP_PORT else nodes
+        yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends, each.session)
     used = {
         route.dev
         for route in kernel.root.routes("main", version)

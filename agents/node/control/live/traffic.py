@@ -46,6 +46,7 @@ async def reports(
     kernel: Kernel, config: NodeConfig, interval_s: float
 ) -> AsyncGenerator[list[Conversation], None]:
     """Yield the traffic of each interval that has any; the hooks exist only meanwhile."""
+    kernel.expose(kernel.root)
     meter = _Meter(kernel, config)
     listeners = kernel.root.netfilter.conntrack.listeners
     listeners.append(meter.on_connection)

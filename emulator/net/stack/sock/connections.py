@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import Drop, IcmpError
+from podwire.emulator.net.stack.sock.ports import pick_port
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.syn_cookies import (
     keyed_hash,
@@ -100,6 +101,23 @@ class ConnectionTable:
         connection.opened_at = self._clock()
         self._connections[key] = connection
         return connection
+
+    def free_endpoint(self, source: int, remote: Endpoint) -> Endpoint | None:
+        """Return an ephemeral port of ``source`` that has no connection with ``remote``."""
+        port = pick_port(
+            self._rng, self.settings, lambda each: (source, each, *remote) in self._connections
+        )
+        return None if port is None else Endpoint(source, port)
+
+    def adopt(self, connection: TcpConnection) -> None:
+        """Add a restored connection, in place of an earlier one with its addresses."""
+        key = (*connection.local, *connection.remote)
+        if (old := self._connections.get(key)) is not None:
+            self._forget(old)
+        connection.schedule = self._touch
+        connection.mib = self.mib
+        connection.opened_at = self._clock()
+        self._connections[key] = connection
 
     def _mss(self, key: Key, device: str) -> int:
         mtu = min(self._ns.route_mtu(key[2], key[0], device), MAX_PACKET)

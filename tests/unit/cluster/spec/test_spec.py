@@ -137,13 +137,13 @@ def test_bad_input_is_one_line_that_names_the_field(text: str, message: str) -> 
 @pytest.mark.parametrize(
     ("text", "emulated"),
     [
-        ("nodes: 5", True),
+        ("nodes: 5", False),
         ("nodes: 6", False),
         ("{nodes: 6, controlTraffic: emulated}", True),
         ("controlTraffic: host", False),
     ],
 )
-def test_control_traffic_of_small_clusters_is_emulated(text: str, emulated: bool) -> None:
+def test_control_traffic_starts_alike_at_every_size(text: str, emulated: bool) -> None:
     assert load_spec(text).emulates_control is emulated
 
 

@@ -64,7 +64,7 @@ def test_an_unchanged_cluster_resumes_unless_fresh_is_set() -> None:
             "{serviceCIDR: 10.9.0.0/16, nodePortRange: 31000-32000}",
             ["serviceCIDR", "nodePortRange"],
         ),
-        ("controlTraffic: host", ["controlTraffic"]),
+        ("controlTraffic: emulated", ["controlTraffic"]),
     ],
 )
 def test_another_cluster_is_named_by_its_fields(text: str, differs: list[str]) -> None:

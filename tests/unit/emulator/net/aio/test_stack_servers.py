@@ -7,6 +7,7 @@ import random
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
+from podwire.emulator.net.aio.layer import Layer
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
 from podwire.emulator.net.stack.kernel import Kernel
@@ -50,7 +51,11 @@ class Greeter(asyncio.Protocol):
         transport.write(self._text)  # type: ignore[attr-defined]
 
 
-async def test_connections_move_to_the_emulated_network_when_they_must() -> None:
+def direct_layer(protocol: asyncio.BaseProtocol, server: Server, has_tls: bool) -> Layer:
+    return Layer(protocol)
+
+
+async def test_new_connections_use_the_emulated_network_when_they_must() -> None:
     loop = asyncio.get_running_loop()
     kernel = Kernel("node", clock=loop.time, rng=random.Random(0))
     driver = KernelDriver(kernel, loop=loop)
@@ -60,7 +65,9 @@ async def test_connections_move_to_the_emulated_network_when_they_must() -> None
     direct = await loop.create_server(lambda: Greeter(b"direct"), HERE, 0)
     port = direct.sockets[0].getsockname()[1]
     broken: set[str] = set()
-    servers = ServerNetwork(network, [Server(HERE, port, HERE, PORT)], broken.__contains__)
+    servers = ServerNetwork(
+        network, [Server(HERE, port, HERE, PORT)], broken.__contains__, direct_layer
+    )
 
     async def connect() -> Client:
         _, client = await servers.create_connection(Client, HERE, port)
@@ -72,11 +79,8 @@ async def test_connections_move_to_the_emulated_network_when_they_must() -> None
         async with asyncio.timeout(60):
             first = await connect()
             assert first.data == b"direct"
-            servers.close_direct()
-            assert not first.transport.is_closing()  # type: ignore[union-attr]
             broken.add(HERE)
-            servers.close_direct()
-            await first.lost.wait()
+            await first.close()
             second = await connect()
             assert second.data == b"emulated"
             broken.clear()
@@ -99,7 +103,9 @@ async def test_a_servers_unix_socket_is_used_while_it_is_there(tmp_path: Path) -
     by_path = await loop.create_unix_server(lambda: Greeter(b"path"), path)
     port = by_port.sockets[0].getsockname()[1]
     server = Server(HERE, port, HERE, PORT, path)
-    servers = ServerNetwork(StackNetwork(kernel.root, loop), [server], lambda ip: False)
+    servers = ServerNetwork(
+        StackNetwork(kernel.root, loop), [server], lambda ip: False, direct_layer
+    )
 
     async def said() -> bytes:
         _, client = await servers.create_connection(Client, HERE, port)
