@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base import linux
 from podwire.emulator.net.aio import keepalive
+from podwire.emulator.net.sim.loop import RESOLUTION_S
 
 if TYPE_CHECKING:
     from podwire.emulator.net.sim.fabric import Fabric
@@ -204,7 +205,8 @@ class SimStreamTransport(asyncio.Transport):
         if self._fabric.defers(self):
             return
         before = self._outgoing_bytes
-        while self._outgoing and self._outgoing[0][0] <= loop.time():
+        # The loop runs a timer up to its resolution early; arming it again would spin.
+        while self._outgoing and self._outgoing[0][0] <= loop.time() + RESOLUTION_S:
             if peer._protocol is None and not (peer._closed or peer._vanished):
                 return
             if peer._reading_paused and not peer._closed:
