@@ -2,13 +2,35 @@
 
 import asyncio
 import functools
-from pathlib import Path
 
 import pytest
 from election import operator
 
 PLANTED = pytest.mark.xfail(reason="a search with enough runs finds the planted bug", strict=True)
-ROLE = Path(__file__).with_name("election-role.yaml")
+ROLE = """
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: operator}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: operator}
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  verbs: [create, get, update]
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [status]
+  verbs: [patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: operator}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: operator}
+subjects:
+- {kind: ServiceAccount, name: operator, namespace: default}
+"""
 STATUS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "status"}}
 
 

@@ -54,10 +54,10 @@ def test_the_cluster_files_settings_become_flags() -> None:
     assert manager["node-monitor-period"] == "0.400s"
 
 
-def test_by_default_nodes_are_checked_at_upstreams_period_and_share_one_user() -> None:
+def test_by_default_nodes_are_checked_at_upstreams_period_and_are_restricted() -> None:
     plan = plan_of("{nodes: 1}")
     assert commands.controller_manager_flags(plan, FILES)["node-monitor-period"] == "5.000s"
-    assert "enable-admission-plugins" not in commands.apiserver_flags(plan, FILES)
+    assert commands.apiserver_flags(plan, FILES)["enable-admission-plugins"] == "NodeRestriction"
 
 
 def test_only_the_api_server_listens_and_only_in_the_clusters_range() -> None:
