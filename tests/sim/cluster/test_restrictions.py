@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.kube.client.podclaims import UNEMULATED_STORAGE
-from podwire.emulator.kube.client.resource import EVENTS
+from podwire.emulator.kube.client.resource import EVENTS, PODS
 from tests.sim.diagnosis.test_ignored_settings import cluster_of, edit_pods, replace
+from tests.sim.programs.test_ingress import says
 from tests.support.builders import pod, service
 
 if TYPE_CHECKING:
@@ -152,6 +153,24 @@ async def test_limits_and_profiles_stop_no_built_in_program(podwire_cluster: Clu
     assert (await podwire_cluster.exec("redis", "redis-cli", "ping")).stdout.strip() == "PONG"
     (status,) = (await podwire_cluster.get("pod/redis"))["status"]["containerStatuses"]
     assert status["restartCount"] == 0
+
+
+@ONE_NODE
+async def test_limits_stop_no_served_code(podwire_cluster: Cluster) -> None:
+    cluster, limits = podwire_cluster, {"cpu": "1m", "memory": "1Mi"}
+    spec = {"limits": [{"type": "Container", "default": limits}]}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "tiny"}, "spec": spec}
+    )
+    await cluster.apply(idle("client"))
+    await cluster.wait("pod/client")
+    async with cluster.serve(says("shop"), name="shop", port=80):
+        await asyncio.sleep(300)
+        pods = (await cluster._api.client.list(PODS, "default")).items
+        (served,) = [each for each in pods if each["metadata"]["name"].startswith("shop")]
+        assert served["spec"]["containers"][0]["resources"]["limits"] == limits
+        response = await cluster.exec("client", "curl", "-s", served["status"]["podIP"])
+        assert response.stdout.startswith("shop")
 
 
 @pytest.mark.parametrize("backend", ["wireguard", "ipsec"])

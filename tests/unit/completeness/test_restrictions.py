@@ -10,6 +10,8 @@ from podwire.agents.calico.control_plane import cluster_policy_admission
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.unenforced import REJECTED
+from podwire.agents.kubelet.core.spec import PodSpec
+from podwire.agents.kubelet.core.volumes import VolumeError, check_storage
 from podwire.agents.metallb.core.speaker import speaker_config
 from podwire.emulator.kube.client.podclaims import UNEMULATED_STORAGE
 from podwire.emulator.kube.fields.gaps import gap_of
@@ -17,6 +19,7 @@ from podwire.emulator.kube.fields.table import TABLE
 from podwire.emulator.kube.metallb.objects import read_peer
 from podwire.emulator.kube.metallb.validation import CLOSING
 from podwire.emulator.net.topology import Address
+from tests.support.builders import stored_pod
 from tests.unit.completeness.test_kubernetes_fields import Field, schema_of, walk
 from tests.unit.emulator.kube.test_cluster_policy import policy
 
@@ -32,6 +35,29 @@ def test_each_closing_field_has_a_test() -> None:
         if field.entry
     )
     assert {name for name, gap in gaps if gap and gap.closes} == {*UNEMULATED_STORAGE, *PEERS}
+
+
+def test_storage_that_an_earlier_release_has_mounted_still_mounts() -> None:
+    nfs = {"nfs": {"server": "a", "path": "/"}}
+    objects: dict[str, Any] = {
+        "persistentvolumeclaim": {"spec": {"volumeName": "a"}},
+        "persistentvolume": {"metadata": {"name": "a"}, "spec": nfs},
+    }
+
+    def check(source: dict[str, Any], directories: list[str], *statuses: dict[str, str]) -> None:
+        pod = stored_pod(volumes=[{"name": "data", **source}])
+        pod["status"] = {"containerStatuses": [*statuses]}
+        spec = PodSpec.parse(pod)
+        check_storage(
+            spec, lambda kind, _: objects[kind], directories.__contains__, lambda _: False
+        )
+
+    claim = {"persistentVolumeClaim": {"claimName": "a"}}
+    check(claim, ["/var/lib/kubelet/volumes/a"])
+    check(nfs, [], {"name": "main", "containerID": "containerd://1"})
+    for source in (claim, nfs):
+        with pytest.raises(VolumeError, match="nfs volumes are not emulated"):
+            check(source, [], {"name": "main"})
 
 
 @pytest.mark.parametrize("peer", PEERS)
