@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
+import shutil
 import traceback
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
@@ -25,6 +26,7 @@ from podwire.emulator.userland.workloads.context import ContainerContext
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
+    from pathlib import Path
 
     from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
@@ -72,6 +74,10 @@ class Containers:
     def make(self, pod: PodSpec, **fields: Any) -> Container:
         """A container of a pod; ``fields`` are those of ``Container``."""
         return Container(**fields)
+
+    def remove(self, path: Path) -> None:
+        """Remove files that containers have written; a failure leaves them until a reboot."""
+        shutil.rmtree(path, ignore_errors=True)
 
 
 class Broadcast:

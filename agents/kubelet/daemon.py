@@ -20,6 +20,7 @@ from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN, forbidden
 from podwire.agents.kubelet.core.texts import PORTS_TAKEN
 from podwire.agents.kubelet.deleted_volumes import remove_deleted_volumes
+from podwire.agents.kubelet.empty_dirs import other_pod_directories
 from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
@@ -228,9 +229,10 @@ class Kubelet:
                 break
             await asyncio.sleep(READY_POLL_S)
         # Pods may have been deleted while this node was down.
-        drop_other_logs(
-            self.config.state_dir, {pod["metadata"]["uid"] for pod in self._pods.lister.list()}
-        )
+        uids = {*map(uid_of, self._pods.lister.list())}
+        drop_other_logs(self.config.state_dir, uids)
+        for directory in other_pod_directories(self.config.state_dir, uids):
+            self._runtime.containers.remove(directory)
         while True:
             key = await self._changed.get()
             await self._role.gate.before_sync()

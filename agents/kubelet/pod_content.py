@@ -32,6 +32,7 @@ from podwire.agents.kubelet.core.volumes import (
     volume_sources,
     with_mounted_volumes,
 )
+from podwire.agents.kubelet.empty_dirs import EmptyDir
 from podwire.agents.kubelet.file_permissions import (
     apply_volume_permissions,
     root_permissions,
@@ -396,13 +397,20 @@ class PodContent:
             return volumes
         for name, volume in self._build(pod, sandbox.ips).items():
             if name not in volumes:
-                files = self._kept(volume.directory) if volume.directory else self._made(volume)
+                files = self._open(pod, name, volume)
                 apply_volume_permissions(files, pod, name, volume)
                 volumes[name] = files
         return volumes
 
+    def _open(self, pod: PodSpec, name: str, volume: VolumeFiles) -> MemoryFiles:
+        if volume.directory:
+            return self._kept(volume.directory)
+        if volume.read_only or volume.in_memory or volume.host_path:
+            return self._made(volume)
+        return EmptyDir(self._clock.time, self._config.state_dir, pod.uid, name)
+
     def _made(self, volume: VolumeFiles) -> MemoryFiles:
-        """A volume that is deleted with its pod, or is the node's."""
+        """A volume that is in memory, or is the node's."""
         now = self._clock.time()
         if volume.host_path:
             host = HostFiles(self._clock.time, self._config.state_dir, volume.host_path)

@@ -32,6 +32,7 @@ from podwire.agents.kubelet.core.real_pods import (
 from podwire.agents.kubelet.core.sysctls import sysctls_of
 from podwire.agents.kubelet.core.texts import EXEC_FAILED
 from podwire.agents.kubelet.core.volumes import size_limit
+from podwire.agents.kubelet.empty_dirs import EmptyDir
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_directories import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
@@ -315,6 +316,8 @@ class RealContainer(Container):
                 found.append(Bind(source, below, path, read_only))
                 continue
             if isinstance(volume, KeptFiles):
+                if isinstance(volume, EmptyDir):
+                    volume.prepare_for_real_programs()
                 folder = volume.folder
                 let_all_write(folder)
                 give_to(self._node.owner, os.fspath(folder))

@@ -21,6 +21,7 @@ from podwire.agents.kubelet.core.recover import EXIT_UNKNOWN
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.termination import stop_order
 from podwire.agents.kubelet.core.volumes import exceeded_size_limit
+from podwire.agents.kubelet.empty_dirs import pod_directory
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.logs import PodLogs, last_output
 from podwire.agents.kubelet.outside_container import OutsideContainer
@@ -554,6 +555,10 @@ class PodWorker:
             self._notices.ended()
         if not keep_volumes:
             node.content.forget(self.pod)
+            if self._is_ending() and (
+                directory := pod_directory(node.config.state_dir, self.pod.uid)
+            ):
+                node.containers.remove(directory)
         return True
 
     async def _delete_pod(self) -> None:

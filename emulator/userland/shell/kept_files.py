@@ -1,4 +1,4 @@
-"""The files of a persistent volume: a pod volume that is also stored on the node's disk."""
+"""The files of a persistent volume or an emptyDir, which are also stored on the node's disk."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class KeptFiles(MemoryFiles):
         """Nothing: the files outlive the pods that use them."""
 
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
-        self._kept.write(name, data, append=append)
+        self._kept.write(name, data, append=append, mtime=self._files[name][1])
 
     def _on_set_mtime(self, name: str, mtime: float) -> None:
         self._kept.set_mtime(name, mtime)

@@ -70,16 +70,25 @@ class VolumeDisk:
             is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
             return os.pread(descriptor, size, offset) if is_file else b""
 
-    def write(self, path: str, data: bytes, *, append: bool) -> None:
-        """Replace or extend a file."""
+    def write(self, path: str, data: bytes, *, append: bool, mtime: float | None = None) -> None:
+        """Replace or extend a file; ``mtime`` replaces the host's time, which may be another."""
         flags = os.O_WRONLY | os.O_CREAT | (os.O_APPEND if append else os.O_TRUNC)
         with self._open(path, flags) as descriptor, open(descriptor, "wb", closefd=False) as file:
             file.write(data)
+            file.flush()
+            if mtime is not None:
+                with contextlib.suppress(PermissionError):  # it belongs to a real program's user
+                    os.utime(descriptor, (mtime, mtime))
 
     def set_mtime(self, path: str, mtime: float) -> None:
         """Change the modification time."""
-        with self._parent(path) as (place, name):
-            os.utime(name, (mtime, mtime), dir_fd=place, follow_symlinks=False)
+        with self._open(path, os.O_RDONLY) as descriptor:
+            os.utime(descriptor, (mtime, mtime))
+
+    def set_mode(self, path: str, mode: int) -> None:
+        """Change the permission bits."""
+        with self._open(path, os.O_RDONLY) as descriptor:
+            os.fchmod(descriptor, mode)
 
     def remove(self, path: str) -> None:
         """Unlink a file."""
