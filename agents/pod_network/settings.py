@@ -135,7 +135,7 @@ class Network:
     is_passive: ClassVar[bool] = False
     # A YAML file with steps that replace those of ``podwire demo``; it needs a ``protocol_view``.
     scenario: ClassVar[Path | None] = None
-    # The service account in kube-system that the node daemons use in clusters with RBAC.
+    # The service account in kube-system that the node daemons use.
     # ``ControlPlaneNetwork.rules`` defines its permissions.
     account: ClassVar[str] = "pod-network"
     # What users apply with ``installNetwork: false``; only built-in networks have one so far.

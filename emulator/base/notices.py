@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from dataclasses import dataclass
 from typing import Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.lapses import Lapses
+from podwire.emulator.base.traceback_log import record_denial
 
 # Lines per second for one kind of event: about as many as one can read.  In a cluster of 100 nodes
 # each sees 99 others appear within a second or two, which would fill its log.
 MAX_LINES_PER_S: Final = 5
 _SECOND: Final = 1.0
+# A client logs one denied request in this time.
+DENIAL_INTERVAL_S: Final = 60.0
 # Names of servers for ``Notices.server``.
 API_SERVER: Final = "API server"
 ETCD: Final = "etcd"
@@ -84,7 +88,7 @@ class Notices:
 class ServerNotices:
     """Logs whether a server answers its clients; see ``Notices.server``."""
 
-    __slots__ = ("_lapses", "_log", "_name", "_unreachable_since")
+    __slots__ = ("_lapses", "_log", "_name", "_next_denial_at", "_unreachable_since")
 
     def __init__(
         self,
@@ -97,6 +101,7 @@ class ServerNotices:
         self._unreachable_since = unreachable_since
         self._log = log
         self._name = name
+        self._next_denial_at = -math.inf
 
     def unreachable(self, reason: str) -> None:
         """Report a failed connection or a timeout."""
@@ -105,6 +110,14 @@ class ServerNotices:
             self._unreachable_since[self._name] = now, reason
             self._lapses.down("server", self._name, now, reason)
             self._log.warning("%s is not responding, retrying: %s", self._name, reason)
+
+    def denied(self, message: str) -> None:
+        """Report that the client lacks a permission, so that no caller can retry it silently."""
+        record_denial(message)
+        now = asyncio.get_running_loop().time()
+        if now >= self._next_denial_at:
+            self._next_denial_at = now + DENIAL_INTERVAL_S
+            self._log.warning("%s denied a request: %s", self._name, message)
 
     def answered(self) -> None:
         """Report a response; call it for each one."""

@@ -375,6 +375,9 @@ class _Confd:
         if not (wanted or self._secrets):
             return
         namespace = self._config.namespace()
+        if not namespace:  # the sessions with a password wait
+            self._retry = True
+            return
         informers = self._follow_secrets(namespace, [each.name for each in wanted], group)
         await asyncio.gather(
             *(wait_for_event(each.synced, SECRETS_WAIT_S) for each in informers.values())

@@ -41,6 +41,15 @@ class ApiError(PeerError):
         return self.status == 404
 
     @property
+    def lacks_role(self) -> bool:
+        """No role allows the request; only the message differs from a rejection by admission.
+
+        It is False if the Node authorizer denies an object of a pod that was just deleted.
+        """
+        is_denied = self.status == 403 and 'forbidden: User "' in self.message
+        return is_denied and "no relationship found" not in self.message
+
+    @property
     def is_already_exists(self) -> bool:
         """An object with the same name exists."""
         return self.status == 409 and self.reason == "AlreadyExists"

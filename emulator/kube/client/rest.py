@@ -302,7 +302,7 @@ class RestClient:
         response = await self._send("GET", path, params, None, None, timeout)
         try:
             if response.status != 200:
-                raise status_error(response.status, await response.read(), response.headers)
+                raise self._failure(response.status, await response.read(), response.headers)
             async with contextlib.aclosing(self._batches(response, path)) as batches:
                 yield batches
         finally:
@@ -375,13 +375,19 @@ class RestClient:
                 continue
             if answer.status < 400:
                 return json_object(answer.body, method, path)
-            failure = status_error(answer.status, answer.body, answer.headers)
+            failure = self._failure(answer.status, answer.body, answer.headers)
             wait_s = failure.retry_after_s
             retry = answer.status in (429, 503) and wait_s is not None
             if not retry or not remaining or wait_s is None or wait_s > MAX_RETRY_AFTER_S:
                 raise failure
             await asyncio.sleep(max(wait_s, backoff.next_delay_s()))
         raise AssertionError("unreachable: the last try raises")
+
+    def _failure(self, status: int, body: bytes, headers: Mapping[str, str]) -> ApiError:
+        error = status_error(status, body, headers)
+        if self._notices is not None and error.lacks_role:
+            self._notices.denied(error.message)
+        return error
 
     async def _exchange(
         self,

@@ -42,8 +42,7 @@ if TYPE_CHECKING:
     from podwire.apps.browser.pacing import Pacer
     from podwire.apps.learn.lesson import Lesson
 
-# With RBAC, as in the clusters that exercises are written for.
-PLAYGROUND: Final = {"nodes": 3, "rbac": True}
+PLAYGROUND: Final = {"nodes": 3}
 SKIP_S: Final = 60.0
 HURRIED_MAP_INTERVAL_S: Final = 20.0
 GREETING: Final = """This is a shell on {nodes[0]}, one of {count} nodes with {network}. Try:
