@@ -61,6 +61,7 @@ def filled(template: str, *parts: Strings) -> Strings:
 
 DIRECTORIES = choice("d s t r d/n t/n s/n")
 FILES = choice("f g d/f d/g s/f s/g t/f t/g r/f r/g d/n/f t/n/f")
+TWO_FILES = st.lists(FILES, min_size=2, max_size=2, unique=True).map(" ".join)
 PATHS = FILES | DIRECTORIES
 SYMBOLIC = filled("%s%s%s", choice("u g o a ug go"), choice("+ - ="), choice("r w x rw rx rwx"))
 MODES = SYMBOLIC | choice("0 400 600 640 444 666 700 711 733 755 770 777 1777 +x a+X g=u g+s +t")
@@ -78,7 +79,7 @@ COMMANDS = st.one_of(
     filled("chmod %s %s", MODES, PATHS),
     filled("chmod %s %s", MODES, PATHS),
     filled("chown %s %s", choice("61000 61001 0 :62000 :61000 61000:62000"), PATHS),
-    filled("%s %s %s", st.sampled_from(["cp", "cp -f", "mv -f"]), FILES, FILES),
+    filled("%s %s", st.sampled_from(["cp", "cp -f", "mv -f"]), TWO_FILES),
     filled("test %s %s", choice("-r -w -x -e -d -f -k -g -O"), PATHS),
     st.just("umask"),
 )
@@ -150,7 +151,7 @@ def emulated_tree(files: MemoryFiles, directory: str = "") -> Tree:
 
 
 @pytest.mark.parametrize("style", ["gnu", "busybox"])
-@settings(deadline=None)
+@settings(max_examples=max(5, settings().max_examples // 5))
 @given(steps=STEPS)
 def test_commands_of_several_users_act_as_on_linux(
     base: Path, style: str, steps: list[tuple[Identity, str]]

@@ -9,6 +9,7 @@ from typing import Final
 from podwire.emulator.userland.images.httpd.core.config import ROOT
 from podwire.emulator.userland.images.httpd.core.pages import NEW_PAGES, index_page
 from podwire.emulator.userland.images.httpd.program import CONFIG, program
+from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DEFAULT_ENV,
     DISTRIBUTIONS,
@@ -110,6 +111,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     working_dir=ROOT,
     style="gnu",
+    permissions={f"{ROOT}/logs": directory()},
     at_tag=_at_tag,
     summary="the Apache web server and proxy; reads a mounted httpd.conf",
 )

@@ -31,6 +31,7 @@ from podwire.emulator.userland.shell.http import (
     ShortBodyError,
 )
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
+from podwire.emulator.userland.shell.permissions import EXECUTE, WRITE
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, body_of, peer_of
 from podwire.emulator.userland.workloads.web_site import MONTHS, PART_BYTES, log_time
 
@@ -244,6 +245,20 @@ class _Httpd:
                         kept[at] = (name, f"http://{here}{path}{value[len(url) :]}")
         return SiteResponse(head.status, [*kept, ("Content-Length", str(len(content)))], content)
 
+    def _check_pid_file(self) -> bool:
+        """Return whether the server may create its PID file, or log the error."""
+        path = self._config.path(self._config.main.last("pidfile", "logs/httpd.pid"))
+        try:
+            self._ctx.files.check_access(posixpath.dirname(path), WRITE | EXECUTE)
+        except FileNotFoundError:  # the built-in image lacks most directories of the real one
+            pass
+        except OSError as error:
+            cause = f"({linux.errno_of(error)}){linux.reason(error)}"
+            self.log("core:error", f"{cause}: AH00099: could not create {path}")
+            self.log("core:error", f"AH00100: httpd: could not log pid to file {path}")
+            return False
+        return True
+
     async def run(self) -> int:
         """Serve until SIGTERM, or SIGWINCH, which the image asks for."""
         service = HttpService(self._ctx.network, self.handle, self.page)
@@ -259,6 +274,9 @@ class _Httpd:
                 f"{error.filename}\nno listening sockets available, shutting down\n"
                 "AH00015: Unable to open logs"
             )
+            return 1
+        if not self._check_pid_file():
+            await service.close()
             return 1
         self.log(
             "mpm_event:notice",

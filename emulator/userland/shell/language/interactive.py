@@ -22,6 +22,15 @@ _ALIAS_NAME: Final = re.compile(r"""[^\s/$`=|&;()<>'"\\]+""")
 _ALIAS: Final = Syntax("p", in_order=True)
 _UNALIAS: Final = Syntax("a", in_order=True)
 _HISTORY: Final = Syntax("c", missing="a d n p r s w", most=1)
+# The options of ``shopt`` that only concern typing, and those that are off in bash and here.
+_OF_TERMINALS: Final = frozenset(
+    ("autocd", "cdspell", "checkjobs", "checkwinsize", "cmdhist", "direxpand", "dirspell",
+     "histappend", "histreedit", "histverify", "hostcomplete", "lithist", "progcomp")
+)  # fmt: skip
+_OFF: Final = frozenset(
+    ("dotglob", "extglob", "failglob", "globstar", "lastpipe", "nocaseglob", "nocasematch",
+     "nullglob", "xpg_echo")
+)  # fmt: skip
 
 
 def parse_builtin(shell: Interpreter, syntax: Syntax, words: list[str]) -> Arguments | None:
@@ -101,14 +110,19 @@ async def unalias(shell: Interpreter, words: list[str]) -> int:
 
 
 async def shopt(shell: Interpreter, words: list[str]) -> int:
-    """Set ``expand_aliases`` or ``inherit_errexit``; bash's other options have no effect."""
+    """Set ``expand_aliases`` or ``inherit_errexit``; reject what would change a script's result."""
     match words[1:]:
         case ["-s" | "-u" as flag, "expand_aliases"]:
             shell.state.expands_aliases = flag == "-s"
         case ["-s" | "-u" as flag, "inherit_errexit"]:
             shell.state.inherits_errexit = flag == "-s"
-        case _:
+        case ["-s" | "-u", *names] if _OF_TERMINALS.issuperset(names):
             return await without_effect(shell, words)
+        case ["-u", *names] if _OFF.issuperset(names):
+            pass
+        case _:
+            shell.ctx.complain(f"{' '.join(words[1:]) or 'listing'} is not emulated", "shopt")
+            return 1
     return 0
 
 

@@ -116,6 +116,14 @@ async def test_a_container_whose_script_is_not_executable_does_not_start(tmp_pat
         assert 'exec: "/v/run": permission denied' in ended["message"]
 
 
+async def test_httpd_runs_as_a_user_only_if_it_may_write_its_pid_file(tmp_path: Path) -> None:
+    async with node(tmp_path) as world:
+        start(world, "stock", {"image": "httpd"}, USER, {})
+        start(world, "volume", {"image": "httpd"}, USER, {"/usr/local/apache2/logs": EMPTY})
+        assert "(13)Permission denied: AH00099: could not create" in await log_of(world, "stock")
+        assert await world.fetch(await world.running("volume")) == 200
+
+
 async def test_nginx_runs_as_a_user_only_if_it_may_write_its_files(tmp_path: Path) -> None:
     nginx = {"image": "nginx"}
     own_paths = nginx | {"command": ["nginx", "-c", "/v/nginx.conf", "-g", "daemon off;"]}

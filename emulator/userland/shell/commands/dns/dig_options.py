@@ -34,7 +34,11 @@ _ALWAYS_OFF: Final = (
     "padding", "qid", "raflag", "rrcomments", "showbadcookie", "split", "subnet", "tcflag",
     "unknownformat", "zflag",
 )  # fmt: skip
-_CHANGING_RECORDS: Final = ("expandaaaa", "opcode", "unknownformat")
+# Those of them that can change the response or the records, and are therefore rejected.
+_CHANGING_RECORDS: Final = (
+    "aaflag", "aaonly", "coflag", "ednsflags", "ednsopt", "expandaaaa", "fail", "idnin", "idnout",
+    "onesoa", "opcode", "padding", "qid", "raflag", "subnet", "tcflag", "unknownformat", "zflag",
+)  # fmt: skip
 _NOT_EMULATED: Final = (
     "dns64prefix", "header-only", "https", "http-plain", "nssearch", "tls", "trace", "yaml",
 )  # fmt: skip

@@ -134,8 +134,7 @@ async def _copy_content(
     try:
         files.write(target, b"", umask=umask)
     except PermissionError:
-        # BusyBox replaces a file that it cannot open also without -f.
-        if is_new or not ("f" in flags or ctx.style == "busybox"):
+        if is_new or "f" not in flags:
             raise
         files.remove(target)
         files.write(target, b"", umask=umask)

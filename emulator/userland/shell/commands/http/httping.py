@@ -29,8 +29,8 @@ NO_ANSWER: Final = 127
 _SYNTAX: Final = Syntax(
     "c|count= i|interval= g|url= h|hostname= p|port= t|timeout= f|flood G|get-request "
     "s|show-statuscodes 6|ipv6",
-    warned="a I= R= r S v Y",
-    missing="B b K l m n o Q q x",
+    warned="a S v Y",
+    missing="B b I K l m n o Q q R r x",
     most=1,
 )
 

@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.names import (
     resolve_all,
     version_of,
 )
-from podwire.emulator.userland.shell.options import OptionError, Syntax, no_effect, not_emulated
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 from podwire.emulator.userland.shell.run import run_command
 
 # Received datagrams that are not printed yet; more are lost, as with a full receive buffer on Linux
@@ -38,8 +38,7 @@ _SCAN_S: Final = 3.0
 _SYNTAX: Final = Syntax(
     "4 6 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= t u|udp v|verbose w|wait= z",
     inert="D I= O= r",
-    warned="i= T=",
-    missing="b C c e F f h M m o P S U V W X x Z exec sh-exec ssl send-only",
+    missing="b C c e F f h i M m o P S T U V W X x Z exec sh-exec ssl send-only",
 )
 
 
@@ -58,7 +57,7 @@ class _Options:
 async def nc(ctx: ShellContext, argv: list[str]) -> int:
     """Connect or, with -l, wait for a connection."""
     end = argv.index("-e") if "-e" in argv[:-1] and ctx.style == "busybox" else len(argv)
-    args = _SYNTAX.parse(argv[:end], ctx.err)
+    args = _SYNTAX.parse(argv[:end])
     options = _Options(
         args.flags,
         args.value("s", ""),
@@ -73,7 +72,7 @@ async def nc(ctx: ShellContext, argv: list[str]) -> int:
         raise not_emulated("-e with -u")
     # A scan receives no data, so there is no telnet negotiation to answer.
     if "t" in args and ("z" not in args or "l" in args):
-        ctx.err(no_effect(argv[0], "-t"))
+        raise not_emulated("-t (answering telnet negotiations; TCP is the default)")
     if "l" in args:
         return await _serve(ctx, options, args.operands)
     if "k" in args:

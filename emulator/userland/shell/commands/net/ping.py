@@ -46,8 +46,6 @@ from podwire.emulator.userland.shell.names import ResolveError, version_of
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.net.aio.stack import StackPing
     from podwire.emulator.net.stack.sock.ping import EchoResponse
 
@@ -104,8 +102,7 @@ Send ICMP ECHO_REQUESTs to HOST
 SYNTAX: Final = Syntax(
     "4 6 a A b c= D i= I= M= n O p= q s= t= w= W=",
     inert="B d L U v",
-    warned="Q=",
-    missing="C e f F l m N r R S T V",
+    missing="C e f F l m N Q r R S T V",
     most=1,
 )
 MAX_PATTERN_BYTES: Final = 16
@@ -132,9 +129,9 @@ class Options:
     flags: frozenset[str] = frozenset()
 
 
-def parse_options(argv: list[str], warn: Callable[[str], None]) -> Options:
+def parse_options(argv: list[str]) -> Options:
     """Parse the command line; raises UsageError with ping's message."""
-    args = SYNTAX.parse(argv, warn)
+    args = SYNTAX.parse(argv)
     options = Options("".join(args.operands), quiet="q" in args, broadcast="b" in args)
     options.flags = frozenset(args.flags.intersection("46aADO"))
     if argv[0].endswith("6"):
@@ -203,7 +200,7 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
     ctx = with_style_of(ctx, "ping")
     busybox = ctx.style == "busybox"
     try:
-        options = parse_options(argv, ctx.err)
+        options = parse_options(argv)
     except UsageError as error:
         ctx.err(f"ping: {error}\n")
         if "option" in str(error) and "only one" not in str(error):

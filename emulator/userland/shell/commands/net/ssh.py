@@ -28,9 +28,9 @@ BANNER: Final = b"SSH-2.0-OpenSSH_7.4\r\n"
 KEY_FILE: Final = ".ssh/id_rsa"
 # There are no host keys, warnings, passwords or X11; a session has a prompt if the caller has one.
 _SYNTAX: Final = Syntax(
-    "p= l= i= o= t n",
+    "p= l= i= o= F= t n",
     inert="4 a C c= g K k m= q T x y",
-    warned="A e= F= v X Y",
+    warned="A e= v X Y",
     missing="6 B b D E f G J L M N O R S s V W",
     in_order=True,
     status=255,
@@ -54,6 +54,8 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
             connect_s = int(value) or None
         elif name.lower() not in _SETTINGS or (name.lower(), value) == (_SETTINGS[0], "yes"):
             raise not_emulated(f"-o {setting}", EXIT_FAILED)
+    if not {*args.values("F")} <= {"/dev/null", "none"}:
+        raise not_emulated("a configuration file (-F)", EXIT_FAILED)
     if not all(name.endswith(KEY_FILE) for name in args.values("i")):
         raise not_emulated(f"a key other than ~/{KEY_FILE}", EXIT_FAILED)
     if not words:

@@ -36,11 +36,12 @@ SIMULTANEOUS: Final = 16
 PROBE_BYTES: Final = 40
 _BUSYBOX_PROBE_BYTES: Final = {4: 26, 6: 32}
 MAX_PACKET_BYTES: Final = 65000
+# A larger value of -z means milliseconds.
+MAX_PAUSE_S: Final = 10
 SYNTAX: Final = Syntax(
     "4 6 F|dont-fragment f|first= I|icmp T|tcp U|udp i|interface= m|max-hops= "
-    "N|sim-queries= n p|port= q|queries= s|source= w|wait=",
+    "N|sim-queries= n p|port= q|queries= s|source= w|wait= z|sendwait=",
     inert="d|debug",
-    warned="z|sendwait=",
     missing="g|gateway t|tos l|flowlabel r e|extensions A|as-path-lookups "
     "M|module O|options D|dccp P|protocol V v sport fwmark mtu back",
     most=2,
@@ -116,6 +117,10 @@ class _Trace:
         # HERE and NEAR after a comma only shorten the wait for a reply that does not come.
         longest = [(name, value.partition(",")[0]) for name, value in args.options]
         self._wait_s = Arguments(longest, [], args.status).seconds("w", 5.0)
+        pause = args.seconds("z", 0.0)
+        is_in_ms = ctx.style == "busybox" or pause > MAX_PAUSE_S
+        self._pause_s = pause / 1000 if is_in_ms else pause
+        self._pausing = asyncio.Lock()
         self._source = parse_address(args.value("s", "0.0.0.0"))
         self._size: int | None = None
         for text in args.operands[1:]:
@@ -164,6 +169,9 @@ class _Trace:
 
     async def _probe(self, prober: Prober, ttl: int, number: int) -> Reply | None:
         async with self._slots:
+            if self._pause_s and number:
+                async with self._pausing:
+                    await asyncio.sleep(self._pause_s)
             port = self._port + number & 0xFFFF if self._counts_up else self._port
             try:
                 return await prober.probe(ttl, port, self._size_for(prober.target))
@@ -186,7 +194,7 @@ class _Trace:
 
 async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
     """Print each hop with the times of its probes."""
-    args = SYNTAX.parse(argv, ctx.err)
+    args = SYNTAX.parse(argv)
     try:
         trace = _Trace(ctx, args)
     except OptionError:

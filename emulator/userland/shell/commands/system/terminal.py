@@ -14,7 +14,10 @@ _SYNTAXES: Final = {
     "tty": Syntax("s|silent|quiet", most=0),
     "sync": Syntax(inert="d|data f|file-system"),
 }
-_STTY_SETTING: Final = r"-?(echo\w*|icanon|isig|ixon|onlcr|raw|cooked)|cols|columns|rows|\d+|sane"
+# Settings that are on already, and those that only change the display.
+_STTY_SETTING: Final = (
+    r"echo|icanon|isig|cooked|-raw|sane|-?(echo\w+|ixon|onlcr)|cols|columns|rows|\d+"
+)
 
 
 async def terminal(ctx: ShellContext, argv: list[str]) -> int:

@@ -8,12 +8,12 @@ from podwire.emulator.userland.shell.context import Command, ShellContext, os_er
 from podwire.emulator.userland.shell.input import read_input
 from podwire.emulator.userland.shell.options import Syntax
 
-_SYNTAX: Final = Syntax("a|append", warned="i|ignore-interrupts", missing="p output-error")
+_SYNTAX: Final = Syntax("a|append", missing="i|ignore-interrupts p output-error")
 
 
 async def tee(ctx: ShellContext, argv: list[str]) -> int:
     """Copy standard input to each file and to standard output."""
-    args = _SYNTAX.parse(argv, ctx.err)
+    args = _SYNTAX.parse(argv)
     devices = {"/dev/stdout": ctx.stdout, "/dev/stderr": ctx.stderr}
     streams = [ctx.stdout, *(devices[name] for name in args.operands if name in devices)]
     names = [name for name in args.operands if name not in devices]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -22,8 +23,8 @@ MAX_WORDS: Final = 5000
 _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^'\n]*'|"[^"\n]*")+""", re.DOTALL)
 _QUOTED = re.compile(r"""\\(.)|'([^'\n]*)'|"([^"\n]*)\"""", re.DOTALL)
 _SYNTAX: Final = Syntax(
-    "0|null r|no-run-if-empty t|verbose n|max-args= L|max-lines= I= P|max-procs= d|delimiter=",
-    warned="s|max-chars=",
+    "0|null r|no-run-if-empty t|verbose n|max-args= L|max-lines= I= P|max-procs= d|delimiter= "
+    "s|max-chars=",
     missing="a E e i l o p x arg-file eof exit interactive open-tty process-slot-var replace "
     "show-limits",
     in_order=True,
@@ -34,7 +35,7 @@ MAX_PARALLEL: Final = 256
 
 async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command with the words of the input as additional arguments."""
-    args = _SYNTAX.parse(argv, ctx.err)
+    args = _SYNTAX.parse(argv)
     words, flags = args.operands, args.flags
     values = {letter: args.value(letter, "") for letter in "nLId"}
     for letter in "nL":
@@ -48,7 +49,8 @@ async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     text = data.decode("utf-8", "surrogateescape")
     delimiter = "\0" if "0" in flags else values["d"].replace("\\n", "\n")
     command = words or ["echo"]
-    groups = _groups(text, delimiter, values)
+    room = args.number("s", sys.maxsize, least=1) - _size(command)
+    groups = _groups(text, delimiter, values, room)
     results: set[int] = set()
 
     async def work() -> None:
@@ -59,6 +61,8 @@ async def xargs(ctx: ShellContext, argv: list[str]) -> int:
                 continue
             else:
                 line = [*command, *group]
+            if _size(line) > _size(command) + room:
+                raise UsageError("argument line too long")
             if "t" in flags:
                 ctx.err(" ".join(line) + "\n")
             results.add(await run_command(ctx.redirected(), line))
@@ -67,8 +71,8 @@ async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     return EXIT_NOT_FOUND if EXIT_NOT_FOUND in results else 123 if any(results) else 0
 
 
-def _groups(text: str, delimiter: str, values: dict[str, str]) -> Iterator[list[str]]:
-    """The additional words of each command."""
+def _groups(text: str, delimiter: str, values: dict[str, str], room: int) -> Iterator[list[str]]:
+    """The additional words of each command; without -I and -L, at most ``room`` bytes of them."""
     if values["I"]:
         items = text.split(delimiter or "\n")
         yield from ([item.strip() if not delimiter else item] for item in items if item.strip())
@@ -81,8 +85,21 @@ def _groups(text: str, delimiter: str, values: dict[str, str]) -> Iterator[list[
         return
     words = _words(text, delimiter)
     size = whole_number(values["n"]) or MAX_WORDS
-    for at in range(0, max(len(words), 1), size):
-        yield words[at : at + size]
+    group: list[str] = []
+    used = 0
+    for word in words:
+        needed = len(word.encode("utf-8", "surrogateescape")) + 1
+        if len(group) == size or (group and used + needed > room):
+            yield group
+            group, used = [], 0
+        group.append(word)
+        used += needed
+    yield group
+
+
+def _size(words: list[str]) -> int:
+    """Return the bytes of a command line, with a terminator after each word."""
+    return len("".join(words).encode("utf-8", "surrogateescape")) + len(words)
 
 
 def _words(text: str, delimiter: str) -> list[str]:

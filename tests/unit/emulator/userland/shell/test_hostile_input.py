@@ -81,7 +81,7 @@ async def test_a_variable_that_doubles_endlessly_aborts_the_script() -> None:
 def test_times_are_finite_numbers(word: str) -> None:
     for option in ("-c", "-i", "-w", "-W", "-s", "-t"):
         with pytest.raises(UsageError, match="invalid argument"):
-            ping_options(["ping", option, word, "10.0.0.1"], print)
+            ping_options(["ping", option, word, "10.0.0.1"])
     with pytest.raises(UsageError, match="proper numerical"):
         curl_options(["curl", "-m", word, "http://10.0.0.1"])
 
