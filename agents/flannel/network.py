@@ -53,7 +53,7 @@ class Flannel(FlannelNetworkSettings):
 
     def node(self, machine: Machine) -> NodeNetwork:
         """flanneld and the CNI plugins."""
-        if self.network_policies:
+        if self.network_policies and machine.config.runs_kubernetes:
             from podwire.agents.flannel.node.policies import FlannelWithPolicies
 
             return FlannelWithPolicies(machine)

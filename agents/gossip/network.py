@@ -60,7 +60,7 @@ class Gossip(GossipNetworkSettings):
 
     def node(self, machine: Machine) -> NodeNetwork:
         """The member on one node, its routes and its pods."""
-        if self.network_policies:
+        if self.network_policies and machine.config.runs_kubernetes:
             from podwire.agents.gossip.node.policies import GossipWithPolicies
 
             return GossipWithPolicies(self, machine)

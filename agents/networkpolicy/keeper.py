@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.cni.errors import CniError
 from podwire.agents.networkpolicy.core.policies import Pod, Rules, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 COLLECT_S: Final = 0.02
 # How often to check whether another program has put rules before ours.
 CHECK_S: Final = 10.0
-# How long the first pods of a node wait for the policies; without an API server they then start.
+# How long the first pods of a node wait for the policies, before the kubelet has to retry.
 KNOWN_S: Final = 5.0
 
 
@@ -67,12 +68,21 @@ class PolicyKeeper:
         await self.until_known(pod)
         self.protect(pod, ip)
 
+    def expect_none(self) -> None:
+        """Let pods start immediately, because the cluster has no API server."""
+        self._is_known.set()
+
     async def until_known(self, pod: Mapping[str, Any]) -> None:
-        """Wait for the first list of policies, for at most KNOWN_S."""
-        if not await wait_for_event(self._is_known, KNOWN_S):
-            self._env.log.warning(
-                "%s: %s starts before the policies are synced", self._layout.program, key_of(pod)
-            )
+        """Wait for the first list of policies; raise CniError after KNOWN_S.
+
+        If a fault has stopped this program, the pod starts without policies instead.
+        """
+        if await wait_for_event(self._is_known, KNOWN_S):
+            return
+        program = self._layout.program
+        if self._env.gate.is_healthy:
+            raise CniError(f"{program} has not yet read the NetworkPolicies from the API server")
+        self._env.log.warning("%s: %s starts before the policies are synced", program, key_of(pod))
 
     def protect(self, pod: Mapping[str, Any], *ips: str) -> None:
         """Apply the known policies to a new pod of this node."""

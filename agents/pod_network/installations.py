@@ -87,8 +87,7 @@ class Running(NamedTuple):
             if not self.is_supplied:
                 cause = f"{installed} is idle, because this cluster was created for {self.network}"
             if installed == CANAL:
-                equivalent = "--network flannel and networkPolicies: true in its cluster file"
-                return cause, f"For Canal's equivalent, create the cluster with {equivalent}"
+                return cause, "The built-in flannel (--network flannel) is Canal's equivalent"
             if installed not in BUILT_IN:
                 return cause, f"Podwire does not emulate {installed}; delete its manifest"
             kind = _KIND_OPTIONS.get(installed)

@@ -24,7 +24,7 @@ spec:
 
 
 @pytest.mark.asyncio
-@pytest.mark.podwire(nodes=2, network="calico")
+@pytest.mark.podwire(nodes=2)
 async def test_policy_allows_only_the_shop(podwire_cluster: Cluster) -> None:
     async def prices(request: web.Request) -> web.Response:
         return web.json_response({"apple": 3})

@@ -62,5 +62,7 @@ def test_every_field_affects_the_cluster(release: Path) -> None:
             except UsageError:
                 same = False
             (idle if same else counts).add(name)
+    # This one has become the default.
+    idle.discard("network.networkPolicies")
     # These can have only one value.
     assert idle - counts == {"apiVersion", "kind"}

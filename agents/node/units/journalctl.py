@@ -153,10 +153,12 @@ def utc(time: float) -> datetime.datetime:
 def format_entries(ctx: ShellContext, entries: Iterable[Entry], output: str = "short") -> str:
     """Return the lines of an output format."""
     stamp = _STAMPS[output]
-    return "".join(
-        f"{utc(time):{stamp}} {ctx.hostname} {source}: {text}\n" if stamp else f"{text}\n"
-        for time, source, text, _ in entries
-    )
+    lines = []
+    for time, source, text, _ in entries:
+        prefix = f"{utc(time):{stamp}} {ctx.hostname} {source}: " if stamp else ""
+        # As in systemd, further lines are indented, so that they cannot pass for entries.
+        lines.append(prefix + text.replace("\n", "\n" + " " * len(prefix)) + "\n")
+    return "".join(lines)
 
 
 def parse_time(text: str, now: float) -> float:

@@ -107,6 +107,8 @@ class WeaveNode(NodeNetwork):
         self._bridge_lost_address = asyncio.Event()
         npc = machine.unit_env(WEAVE_NPC, machine.env)
         self._policies = PolicyKeeper(linux, LAYOUT, config.kubernetes_name, npc)
+        if not config.runs_kubernetes:
+            self._policies.expect_none()
         self.plugin = self._pods = WeavePods(
             machine.kernel, self._dataplane, self._addresses, self._policies, env.gate
         )

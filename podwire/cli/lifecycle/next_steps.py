@@ -113,5 +113,5 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         f"{hints}{_router_steps(plan, name)}"
         f"  podwire ui{name}   # opens a live map of the network\n"
         f"  podwire stop{name}   # and 'podwire start{name}' resumes it\n"
-        f"  podwire down{name}\n{notes}"
+        f"  podwire down{name}   # deletes it with its volumes\n{notes}"
     )

@@ -19,7 +19,7 @@ from podwire.cluster.spec.request import Request, topology_option, with_absolute
 from podwire.cluster.spec.resumed_request import kept_flags, resuming
 from podwire.cluster.spec.topology_field import with_file
 from podwire.cluster.state.directory import ClusterDirectory
-from podwire.cluster.state.stored import conflict, stored_request
+from podwire.cluster.state.stored import conflict, has_state, stored_request
 from podwire.emulator.base.commands import DEFAULT_CLUSTER, selected_cluster
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
@@ -162,6 +162,9 @@ def _resumed_or_new(given: Request, args: argparse.Namespace) -> tuple[Request, 
         check_cluster_name(name)
     directory = ClusterDirectory(name)
     stored = None if args.fresh or args.only_new else stored_request(directory.path)
+    if stored is None and not (args.fresh or args.only_new) and has_state(directory.path):
+        # The earliest releases stored no record.
+        given = given._replace(policies_by_default=False)
     if stored is None or directory.is_running():
         with name_file_in_errors(args.file):
             return given, given.spec()

@@ -50,7 +50,7 @@ async def replace(
 POLICIES = {"name": "kube-network-policies", "image": "example.test/netpol", "command": ["netpol"]}
 
 
-@cluster_of("flannel", nodes=2)
+@cluster_of({"type": "flannel", "networkPolicies": False}, nodes=2)
 async def test_a_note_is_given_once_and_lasts_as_long_as_its_setting(
     podwire_cluster: Cluster,
 ) -> None:
@@ -76,7 +76,7 @@ async def test_a_note_is_given_once_and_lasts_as_long_as_its_setting(
     assert await notes(cluster) == []
 
 
-@cluster_of({"type": "flannel", "networkPolicies": True}, nodes=1, dns=False)
+@cluster_of("flannel", nodes=1, dns=False)
 async def test_the_policy_container_agrees_with_a_cluster_that_enforces_policies(
     podwire_cluster: Cluster,
 ) -> None:

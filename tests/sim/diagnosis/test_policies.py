@@ -131,7 +131,7 @@ async def test_only_ineffective_policies_are_findings(podwire_cluster: Cluster) 
         assert [each.kind for each in await cluster.diagnose()] == ["policy-selects-no-pod"]
 
 
-@pytest.mark.podwire(time="virtual", nodes=2)
+@pytest.mark.podwire({"network": {"networkPolicies": False}}, time="virtual", nodes=2)
 async def test_a_pod_network_that_does_not_enforce_policies(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)

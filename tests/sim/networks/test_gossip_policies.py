@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-NETWORK = {"type": "gossip", "networkPolicies": True}
+NETWORK = {"type": "gossip"}
 # The relay, node-1, has an isolated pod too.
 CLIENTS = {
     "friend": "node-0",

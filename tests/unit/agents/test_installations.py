@@ -50,4 +50,4 @@ def test_canal_is_referred_to_flannel_with_policies(network: str) -> None:
     spec = {"template": {"spec": {"containers": containers}}}
     (reason,) = Running(network).reasons({"metadata": {"name": "canal"}, "spec": spec})
     assert "Canal is idle" in reason.cause
-    assert "--network flannel and networkPolicies: true" in reason.remedy
+    assert "--network flannel" in reason.remedy

@@ -196,10 +196,10 @@ async def test_a_running_node_warns_of_network_settings_that_it_lacks(
     watch = asyncio.create_task(adopted.until_outdated(LOG))
 
     assert await warnings_after(f"network: {{type: gossip{secret}}}\nnodes: 4") == []
-    [warning] = await warnings_after(f"network: {{type: gossip{secret}, networkPolicies: true}}")
+    [warning] = await warnings_after(f"network: {{type: gossip{secret}, networkPolicies: false}}")
     assert "cluster file in network.networkPolicies, and keeps" in warning
     assert watch.cancel()
-    assert Adoption(parse(options)).plan.spec.network.network_policies
+    assert not Adoption(parse(options)).plan.spec.network.network_policies
 
 
 async def test_a_running_node_follows_the_api_server_to_another_address(monkeypatch) -> None:

@@ -101,7 +101,7 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ({"shortcuts": [{"kubectl": "x"}]}, "shortcuts[0]: expected a list"),
         ({"cluster": {"images": {"source": "local"}}}, "cluster.images: unknown field"),
         ({"cluster": {"nodes": [{"ports": ["8080:30080"]}]}}, "cluster.nodes: expected a number"),
-        ({"cluster": {"network": {"type": "calico"}}}, "cluster.network: expected a string"),
+        ({"cluster": {"network": {"bgpPort": 1179}}}, "cluster.network.bgpPort: unknown field"),
         ({"cluster": {"network": "flanel"}}, "cluster: "),
         (
             {"cluster": {"racks": 9}},

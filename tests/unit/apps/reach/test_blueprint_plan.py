@@ -179,7 +179,11 @@ def test_a_daemonset_that_fits_no_node_is_named() -> None:
         ([node("n", "fd00::2")], {}, "Node n has only IPv6 addresses"),
         ([pod("p", "n", "fd00::9", {})], {}, "Pod default/p has only an IPv6 address"),
         ([node("n", "10.0.0.2")], {"nodes": 2}, "the input has Nodes"),
-        ([policy("p", {}, "ingress")], {"network": "gossip"}, "does not enforce NetworkPolicy p"),
+        (
+            [policy("p", {}, "ingress")],
+            {"network": {"networkPolicies": False}},
+            "does not enforce NetworkPolicy p",
+        ),
         ([node("n", "10.0.0.2")], {"racks": 2}, "racks: cannot be combined"),
         ([node("n", "10.0.0.2")], {"kubelet": 5}, "kubelet: expected a mapping"),
         ([node("n", "10.0.0.2")], {"servceCIDR": "x"}, "servceCIDR: unknown field"),
