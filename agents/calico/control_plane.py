@@ -88,7 +88,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
     controllers = (CONTROLLERS,)
     enforces_policies = True
     rules = (
-        {"apiGroups": [""], "resources": ["namespaces", "nodes"], "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["namespaces"], "verbs": ["get"]},
         # The CNI plugin writes down a pod's address.
         {"apiGroups": [""], "resources": ["pods", "pods/status"], "verbs": ["patch"]},
         # confd announces the addresses of Services.
@@ -98,6 +98,9 @@ class CalicoControlPlane(ControlPlaneNetwork):
             "resources": ["endpointslices"],
             "verbs": ["get", "list", "watch"],
         },
+        # A node that registers reads the age of its Node.  A start appends a new rule to the stored
+        # role, which gives way to a user's only while it equals this one.
+        {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]},
     )
 
     def __init__(

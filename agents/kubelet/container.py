@@ -152,6 +152,7 @@ class Container:
     # In the node's table of processes.
     pid: int = 0
     run_speaker: Program | None = None
+    api_accepts_plaintext: bool = False
     message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
     # Only in the node's network namespace; see ``KubeletConfig``.
     node_shell: Callable[..., ShellContext] | None = None
@@ -392,6 +393,7 @@ class Container:
             run=self.execute,
             cwd=self._directory,
             run_speaker=self.run_speaker,
+            api_accepts_plaintext=self.api_accepts_plaintext,
             name_servers=self.sandbox.name_servers,
         )
 

@@ -100,6 +100,7 @@ class ContainerStarter:
             tools=node.config.tools,
             message_parsers=node.config.message_parsers,
             run_speaker=node.config.run_speaker if self.pod.host_network else None,
+            api_accepts_plaintext=node.config.kubeconfig.server.startswith("http://"),
             node_shell=node.config.node_shell if self.pod.host_network else None,
             warn=lambda text: self._event("Warning", NOT_EMULATED, text, spec),
         )

@@ -180,8 +180,9 @@ class CoreDns:
     async def _follow(self) -> None:
         """Follow the wanted resources as the pod's service account, until cancelled."""
         await self._wants_more.wait()
+        tls = not self._ctx.api_accepts_plaintext
         try:
-            client = in_cluster_client(self._ctx, "coredns")
+            client = in_cluster_client(self._ctx, "coredns", tls=tls)
         except NotInClusterError as error:
             self._ctx.print(f"[ERROR] plugin/kubernetes: {error}")
             return

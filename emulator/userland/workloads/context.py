@@ -66,6 +66,8 @@ class ContainerContext:
     cwd: str = "/"
     name_servers: list[Callable[[], Replica]] = field(default_factory=list)
     run_speaker: Program | None = None
+    # In virtual time, the cluster's own programs use no TLS, whose bytes differ in every run.
+    api_accepts_plaintext: bool = False
 
     @property
     def address(self) -> str:

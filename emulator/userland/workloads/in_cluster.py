@@ -20,7 +20,7 @@ class NotInClusterError(PodwireError):
     """The pod has no service account; the message is that of client-go."""
 
 
-def in_cluster_client(ctx: ContainerContext, user_agent: str) -> RestClient:
+def in_cluster_client(ctx: ContainerContext, user_agent: str, *, tls: bool = True) -> RestClient:
     """A client over the pod's own network; raises NotInClusterError."""
     host, port = (ctx.env.get(f"KUBERNETES_SERVICE_{each}", "") for each in ("HOST", "PORT"))
     if not host or not port:
@@ -35,7 +35,7 @@ def in_cluster_client(ctx: ContainerContext, user_agent: str) -> RestClient:
         except OSError:
             raise NotInClusterError(f"open {ACCOUNT}/{name}: no such file or directory") from None
     # A simulated cluster has no certificate authority.
-    scheme = "https" if texts[1].strip() else "http"
+    scheme = "https" if tls and texts[1].strip() else "http"
     config = KubeConfig(
         f"{scheme}://{join_host_port(host, port)}", token=texts[0].strip(), ca_pem=texts[1]
     )
