@@ -64,6 +64,11 @@ class ClusterLifecycle:
         self.has_dns = options.dns is not False and fields.get("dns") is not False
         # Whether programs can resolve names.
         self._dns_answers = False
+        self._installs_network = (
+            options.install_network and fields.get("installNetwork") is not False
+        )
+        # Whether a wait for cluster DNS has ended since the start, with any result.
+        self._has_awaited_dns = False
         self._chaos = ChaosPlan()
         self._is_stopping = False
         # Fixtures, tests and a ``SyncCluster`` can each use the cluster on a loop of their own.
@@ -82,7 +87,7 @@ class ClusterLifecycle:
         running_loop()
         self._is_stopping = False
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
-        self._dns_answers = False
+        self._dns_answers = self._has_awaited_dns = False
         self._supervision = Supervision()  # its pods get the same UIDs and times again
         self._journal.periods = self._supervision.faults
         await self._machines.start()

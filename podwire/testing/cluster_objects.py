@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 from typing import TYPE_CHECKING, Final, Literal, overload
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.user_warnings import deferred_warnings
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.testing.advice import advised, explain_state, state_of_service
@@ -33,6 +35,17 @@ if TYPE_CHECKING:
 
 # The default timeout of operations.
 TIMEOUT_S: Final = 30.0
+DNS_NAMESPACE: Final = "kube-system"
+DNS_SERVICE: Final = "kube-dns"
+# How long an operation that may not need cluster DNS waits for it; it starts within a second.
+DNS_START_S: Final = 10.0
+
+
+def _runs_containers(obj: Object) -> bool:
+    """Return whether an object is a pod, or has a template of pods or Jobs."""
+    return obj.get("kind") == "Pod" or any(
+        dig(obj, "spec", name) for name in ("template", "jobTemplate")
+    )
 
 
 class ClusterObjects(ClusterLifecycle):
@@ -50,7 +63,31 @@ class ClusterObjects(ClusterLifecycle):
         API server rejects an object, for example because of an unknown field.
         """
         with deferred_warnings():
-            return await self._api.apply(read_manifest(manifest), namespace)
+            objects = read_manifest(manifest)
+            if any(map(_runs_containers, objects)):
+                await self._let_dns_start()
+            return await self._api.apply(objects, namespace)
+
+    async def _let_dns_start(self) -> None:
+        """Wait once for cluster DNS, so that a test's first lookup does not precede it.
+
+        The start itself does not wait, because many tests never resolve a name.
+        """
+        is_expected = self.has_dns and self._installs_network and not self._supervision.faults
+        if is_expected and not self._has_awaited_dns:
+            # The test may have broken it on purpose; any other error recurs in the operation.
+            with contextlib.suppress(PodwireError, OSError):
+                await self._until_dns(DNS_START_S)
+
+    async def _until_dns(self, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait for cluster DNS, which starts when the cluster is up already."""
+        missing = "cluster DNS did not become available on all nodes"
+        advice = "check the pods in the namespace kube-system, or use Cluster(dns=False)"
+        try:
+            async with time_limit(timeout_s, missing, advice):
+                await until_served(self._api.client, self._machines, DNS_NAMESPACE, DNS_SERVICE)
+        finally:
+            self._has_awaited_dns = True
 
     async def get(self, name: str, *, namespace: str = "default") -> Object:
         """Return an object as a dictionary.
@@ -217,6 +254,7 @@ class ClusterObjects(ClusterLifecycle):
             done = await self._machines.run_on_node(where, argv, stdin)
         else:
             api = self._api.client
+            await self._let_dns_start()
             async with advised(self._api, namespace):
                 namespace, pod = await locate_pod(api, where, namespace)
                 self._machines.counted_faults.note_command(f"{namespace}/{pod}")

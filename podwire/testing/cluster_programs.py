@@ -61,8 +61,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-DNS_NAMESPACE: Final = "kube-system"
-DNS_SERVICE: Final = "kube-dns"
 RUNNING: Final = "jsonpath={.status.phase}=Running"
 
 
@@ -448,6 +446,7 @@ class ClusterPrograms(ClusterObjects):
         """
         from podwire.testing.serving.clients import kr8s_client
 
+        await self._let_dns_start()
         return await kr8s_client(self.kubeconfig)
 
     async def api_client(self) -> Any:
@@ -458,6 +457,7 @@ class ClusterPrograms(ClusterObjects):
         """
         from podwire.testing.serving.clients import official_client
 
+        await self._let_dns_start()
         return await official_client(self.kubeconfig)
 
     async def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
@@ -526,13 +526,6 @@ class ClusterPrograms(ClusterObjects):
             async with advised(self._api, "default"):
                 await self._api.client.get(NODES, "", node)  # raises if there is none
         return node
-
-    async def _until_dns(self) -> None:
-        """Wait for cluster DNS, which starts when the cluster is up already."""
-        missing = "cluster DNS did not become available on all nodes"
-        advice = "check the pods in the namespace kube-system, or use Cluster(dns=False)"
-        async with time_limit(TIMEOUT_S, missing, advice):
-            await until_served(self._api.client, self._machines, DNS_NAMESPACE, DNS_SERVICE)
 
     async def _remove(self, resource: Resource, namespace: str, name: str) -> None:
         if self._is_stopping or self._chaos.skips_deletion():

@@ -509,9 +509,9 @@ def test_a_container_that_cannot_run_reports_why_and_leaves_no_files(cluster: Us
     wait_for("the error", lambda: text in events(cluster, "wrong"))
     wait_for("the other", lambda: "ErrImagePull" in events(cluster, "never"))
     cluster.kubectl("delete", "pod", "wrong", "never", "polite")
-    # Of shop there are the container and its four volumes, one with the token.
+    # Of shop there are the container and its three volumes from the API, one with the token.
     found = [*cluster.home.glob(f"{cluster.name}/nodes/*/var/lib/containers/*")]
-    assert len(found) == 5
+    assert len(found) == 4
     assert len([each for each in found if (each / "upper").is_dir()]) == 1
 
 
@@ -566,6 +566,41 @@ def test_killing_a_node_kills_its_containers(cluster: UserPodwire) -> None:
     os.kill(pid, signal.SIGKILL)
     # The supervisor starts the node again, and that its containers.
     wait_for("new processes", lambda: (now := processes_of(cluster)) and not {*before} & {*now})
+
+
+def test_an_empty_dir_is_shared_with_built_in_containers_and_survives_a_reboot(
+    cluster: UserPodwire,
+) -> None:
+    mounts = [{"name": "v", "mountPath": "/v"}]
+    script = r"printf '#!/bin/sh\necho run >> /v/runs\n' > /v/count; chmod +x /v/count"
+    first = {"name": "first", "image": "busybox", "command": ["sh", "-c", script]}
+    made = pod(
+        "counter",
+        "tools:1",
+        *("sh", "-c", "/v/count; exec sleep 1000"),
+        volumeMounts=mounts,
+        volumes=[{"name": "v", "emptyDir": {}}],
+        initContainers=[{**first, "volumeMounts": mounts}],
+        securityContext={"runAsUser": 1234},
+        terminationGracePeriodSeconds=0,
+    )
+    apply(cluster, made)
+
+    def runs() -> int:
+        return cluster.kubectl("exec", "counter", "--", "cat", "/v/runs", check=False).out.count(
+            "run"
+        )
+
+    wait_for("the first run", lambda: runs() == 1)
+    stored = cluster.get("pod", "counter")
+    node, uid = stored["spec"]["nodeName"], stored["metadata"]["uid"]
+    directory = cluster.home / cluster.name / "nodes" / node / "var/lib/kubelet/pods" / uid
+    assert directory.is_dir()
+    cluster.podwire("crash", node)
+    cluster.podwire("heal")
+    wait_for("the second run", lambda: runs() == 2)
+    cluster.kubectl("delete", "pod", "counter")
+    wait_for("the removal of its files", lambda: not directory.exists())
 
 
 def test_a_killed_cluster_is_removed_completely(cluster: UserPodwire) -> None:
