@@ -344,10 +344,21 @@ class GuardedSocket(socket.socket):
         )
         if verdict.admitted:
             return connection, address
+        if verdict.uid is None and _has_left_silently(connection):
+            connection.close()
+            raise ConnectionAbortedError(errno.ECONNABORTED, "the client only probed the port")
         host, port = self._name[:2]
         text = guard.report(f"{self._what} at {host}:{port}", verdict)
         guard.reject(connection, text, self.tls)
         raise ConnectionAbortedError(errno.ECONNABORTED, text)
+
+
+def _has_left_silently(connection: socket.socket) -> bool:
+    """Whether the client has closed without sending data, so that a rejection loses nothing."""
+    try:
+        return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except OSError as error:
+        return isinstance(error, ConnectionError)
 
 
 class Senders:

@@ -14,6 +14,9 @@ TCP: Final = 6
 UDP: Final = 17
 # States of tcp_states.h.
 ESTABLISHED: Final = 1
+SYN_RECV: Final = 3
+FIN_WAIT2: Final = 5
+TIME_WAIT: Final = 6
 LISTEN: Final = 10
 
 _FAMILIES: Final = {4: 2, 16: 10}

@@ -11,13 +11,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, parse_address
-from podwire.emulator.net.wire.sock_diag import LISTEN
+from podwire.emulator.net.wire.sock_diag import FIN_WAIT2, LISTEN, SYN_RECV, TIME_WAIT
 
 if TYPE_CHECKING:
     from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
 
 ROOT: Final = 0
 PEERS_VARIABLE: Final = "PODWIRE_PEERS"
+# In these states, Linux replaces a socket without a file by a small record that always has user 0.
+_OWNERLESS: Final = (SYN_RECV, FIN_WAIT2, TIME_WAIT)
 # Only root binds ports below net.ipv4.ip_unprivileged_port_start.  A kernel's vxlan device has no
 # socket at the ports it sends from: its ``srcport`` must be in this range.
 FIRST_OPEN_PORT: Final = 1024
@@ -67,11 +69,12 @@ def owner_of(record: SocketRecord | None, *, reports_closed: bool) -> int | None
     """The user whose socket it is.
 
     A closed one has no inode.  Only if the kernel ``reports_closed`` ones' users, user 0 is root
-    then.
+    then, and only until its FIN is acknowledged.
     """
-    if record is None or (not record.inode and not record.uid and not reports_closed):
+    if record is None:
         return None
-    return record.uid
+    is_known = record.inode or record.uid or (reports_closed and record.state not in _OWNERLESS)
+    return record.uid if is_known else None
 
 
 def authorize_connection(

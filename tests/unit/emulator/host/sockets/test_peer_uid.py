@@ -30,7 +30,14 @@ from podwire.emulator.host.sockets.core.rejection import MAX_REQUEST, Rejection
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.own_servers import OwnServers
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, endpoint
-from podwire.emulator.net.wire.sock_diag import ESTABLISHED, LISTEN, SocketRecord
+from podwire.emulator.net.wire.sock_diag import (
+    ESTABLISHED,
+    FIN_WAIT2,
+    LISTEN,
+    TCP,
+    TIME_WAIT,
+    SocketRecord,
+)
 from podwire.etcd.core.http2 import frames, hpack
 from tests.support.waiting import until
 
@@ -55,6 +62,10 @@ def record(uid: int, inode: int = 7, state: int = ESTABLISHED) -> SocketRecord:
         (record(BOB, inode=0), True, (False, BOB)),
         (record(ROOT, inode=0), True, (True, ROOT)),
         (record(ROOT, inode=0), False, (False, None)),
+        # Once its FIN is acknowledged, every kernel reports root.
+        (record(ROOT, inode=0, state=FIN_WAIT2), True, (False, None)),
+        (record(ROOT, inode=0, state=TIME_WAIT), True, (False, None)),
+        (record(ROOT, state=FIN_WAIT2), True, (True, ROOT)),
         # Not the client's socket, but what listens where it was.
         (record(ROOT, state=LISTEN), True, (False, None)),
         (record(ROOT)._replace(remote=NOBODY), True, (False, None)),
@@ -218,6 +229,22 @@ async def test_a_server_accepts_its_owner_and_rejects_other_users(
         assert "'podwire up --open' opens it to all users" in answer
         await ask(address)
     assert caplog.text.count(text) == 1
+
+
+@pytest.mark.parametrize("data", [b"", b"POST /v3/kv/put HTTP/1.1\r\n\r\n"])
+async def test_a_client_that_has_closed_does_not_pass_for_root(
+    guard: PeerUidCheck, data: bytes, caplog
+) -> None:
+    with listen_tcp(HOST, 0, guard=guard) as listener:
+        with socket.create_connection(listener.getsockname()) as client:
+            client.sendall(data)
+            ends = endpoint(client.getsockname()), endpoint(listener.getsockname())
+        await until(lambda: guard._owners.find(TCP, *ends).state == FIN_WAIT2)
+        with pytest.raises(ConnectionAbortedError):
+            listener.accept()
+    await until(lambda: not guard._rejected)
+    # A mere probe of the port is not worth a warning.
+    assert ("rejected an unidentified process" in caplog.text) == bool(data)
 
 
 async def test_datagrams_from_other_users_are_rejected(guard: PeerUidCheck, monkeypatch) -> None:
