@@ -142,7 +142,7 @@ class EtcdServer:
         config = self.config
         self.loop = asyncio.get_running_loop()
         # Bind first, so that a port in use doesn't leave a new data directory behind.
-        self.listeners = Listeners(self.loop, self.env.guard, self._knows_users)
+        self.listeners = Listeners(self.loop, self.env.guard, lambda: self.member.auth.enabled)
         tls = server_tls(config)
         await self.listeners.bind(config, tls, lambda: _Sniffer(self), self.metrics_protocol)
         try:
@@ -165,10 +165,6 @@ class EtcdServer:
             name="etcd.keepalive",
         )
         await self.listeners.serve()
-
-    def _knows_users(self) -> bool:
-        """Whether clients need a certificate or a password."""
-        return bool(self.config.client_ca_file) or self.member.engine.auth.enabled
 
     def _grpc_peers(self) -> list[GrpcServerConnection]:
         return [peer for peer in self.connections if isinstance(peer, GrpcServerConnection)]

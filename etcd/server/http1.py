@@ -36,6 +36,7 @@ _CORS = {
 
 
 _PLAIN = {**_CORS, "X-Content-Type-Options": "nosniff"}
+_NO_WEB_PAGES = "etcd accepts requests of web pages only with 'etcdctl auth enable' or --open\n"
 # Time for clients to read their last responses when the server stops.
 SHUTDOWN_TIMEOUT_S = 1.0
 # A single member that responds at all passes all checks but data_corruption.
@@ -88,6 +89,8 @@ class Http1Server:
         path = request.path
         if self._only and path not in self._only:
             return web.Response(status=404, text="404 page not found\n", headers=_CORS)
+        if "Origin" in request.headers and self._trusts_sockets():
+            return web.Response(status=403, text=_NO_WEB_PAGES)
         if request.method == "OPTIONS":
             return web.Response(headers=_CORS)
         page = self._pages.get(path)
@@ -105,6 +108,10 @@ class Http1Server:
         if not path.startswith("/v3/"):
             return web.Response(status=404, text="404 page not found\n", headers=_PLAIN)
         return await self._json_api.handle(request, path)
+
+    def _trusts_sockets(self) -> bool:
+        """Whether a socket's owner is the only check, which any page in their browser passes."""
+        return not (self._member.auth.enabled or self._member.env.guard.is_open)
 
     # Monitoring pages -------------------------------------------------------------------
 

@@ -36,12 +36,15 @@ class Listeners:
     """All listening sockets of a server; ``urls`` has those for clients, in the given order."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, guard: PeerUidCheck, knows_users: Callable[[], bool]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        guard: PeerUidCheck,
+        needs_password: Callable[[], bool],
     ) -> None:
-        """For ``knows_users`` see ``PeerUidCheck.listen``."""
+        """``guard`` checks the clients that need neither a password nor a certificate."""
         self._loop = loop
         self._guard = guard
-        self._knows_users = knows_users
+        self._needs_password = needs_password
         self._servers: list[asyncio.AbstractServer] = []
         self._paths: list[str] = []
         self.urls: list[str] = []
@@ -98,8 +101,12 @@ class Listeners:
     ) -> asyncio.Server:
         if hasattr(self._loop, "fabric"):  # in a simulated world there are no real sockets
             return await self._loop.create_server(factory, address.host, address.port)
+        needs_certificate = tls is not None and tls.verify_mode == tls.verify_mode.CERT_REQUIRED
         listener = self._guard.listen(
-            address.host, address.port, "etcd", knows_users=self._knows_users
+            address.host,
+            address.port,
+            "etcd",
+            knows_users=lambda: needs_certificate or self._needs_password(),
         )
         listener.tls = tls
         return await self._loop.create_server(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import http.client
 import json
 import os
 import socket
@@ -21,6 +22,7 @@ from podwire.emulator.host.sockets.control import ControlClient
 from podwire.emulator.net.addr import format_ip, parse_mac
 from podwire.emulator.net.wire import vxlan
 from tests.support.harness import Podwire, wait_for
+from tests.support.listening_sockets import check_all_sockets
 from tests.support.other_users import as_nobody
 
 if TYPE_CHECKING:
@@ -284,6 +286,16 @@ def test_only_sockets_of_the_owner_can_send_as_a_node(shared: Podwire) -> None:
         wait_for("ours arrives", lambda: received(shared) == before + 1)
 
 
+def test_a_web_page_cannot_use_the_socket_of_the_owner(shared: Podwire) -> None:
+    etcd = http.client.HTTPConnection(shared.status()["etcd"]["underlay"], 2379, timeout=60)
+    with contextlib.closing(etcd):
+        for headers, status in (({}, 200), ({"Origin": "https://example.com"}, 403)):
+            etcd.request("POST", "/v3/kv/range", '{"key": "Lw=="}', headers)
+            with etcd.getresponse() as response:
+                assert response.status == status
+                response.read()
+
+
 def test_all_other_ports_are_closed(shared: Podwire) -> None:
     check_ports(shared)
 
@@ -311,28 +323,7 @@ def test_the_ports_of_networks_are_closed(home: Path, network: str) -> None:
 
 
 def check_ports(podwire: Podwire) -> None:
-    """Check that all ports reject other users, except the API server's."""
-    block = block_of(podwire.status())
-    asked = [each for each in ports_of(block, "tcp") if each[1] != 6443]
-    # Those above only send, and one claims the addresses.
-    asked_by_udp = [each for each in ports_of(block, "udp") if each[1] < 32768 and each[1] != 8470]
-    assert len(asked) >= 2
-    assert len(asked_by_udp) >= 2
-    for address in asked:
-        as_nobody(functools.partial(ask, address))
-    as_nobody(functools.partial(send_each, asked_by_udp))
-
-    def has_refused(address: tuple[str, int]) -> bool:
-        logs = podwire.home / podwire.name / "logs"
-        line = f"at {address[0]}:{address[1]} rejected "
-        return any(line in path.read_text() for path in logs.iterdir())
-
-    for address in (*asked, *asked_by_udp):
-        wait_for(f"{address} refuses", functools.partial(has_refused, address))
-
-
-def send_each(addresses: list[tuple[str, int]]) -> None:
-    """Send a datagram to each."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for address in addresses:
-            sock.sendto(b"x", address)
+    found = check_all_sockets(podwire)
+    assert {2379, 6443, 10250} <= {port for _, port in found.tcp}
+    assert 8473 in {port for _, port in found.udp}
+    assert found.unix

@@ -5,6 +5,7 @@ tests/compose does the same with a real engine.
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import re
@@ -17,6 +18,7 @@ import pytest
 import yaml
 
 from podwire import healthcheck
+from podwire.emulator.host.sockets.core.peer_uid import PEERS_VARIABLE
 from tests.support.harness import Podwire, wait_for
 from tests.support.net.segment import Segment
 from tests.support.paths import ROOT
@@ -56,10 +58,11 @@ class Services:
             "--data-dir=/var/lib/etcd": f"--data-dir={self.host.home / 'etcd'}",
         }
         words = [places.get(word, word) for word in self.file["services"][service]["command"]]
+        peers = self.file["services"][service]["environment"][PEERS_VARIABLE]
         with (self.host.home / f"{name}.log").open("wb") as log:
             process = subprocess.Popen(
                 [*self.segment.add(name, address), sys.executable, "-m", "podwire", *words],
-                env={**self.host.env, healthcheck.VARIABLE: str(health)},
+                env={**self.host.env, healthcheck.VARIABLE: str(health), PEERS_VARIABLE: peers},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -68,9 +71,9 @@ class Services:
         if not healthcheck.ask(str(health), time.monotonic() + START_S):
             pytest.fail(f"{name} is not ready:\n{(self.host.home / f'{name}.log').read_text()}")
 
-    def run(self, *argv: str, stdin: bytes = b"") -> bytes:
-        """The output of a command on the host."""
-        inside = ["ip", "netns", "exec", self.segment.host, *argv]
+    def run(self, *argv: str, stdin: bytes = b"", place: str = "host") -> bytes:
+        """The output of a command on the host, or in the container of a service."""
+        inside = ["ip", "netns", "exec", self.segment.namespace(place), *argv]
         done = subprocess.run(
             inside, env=self.host.env, input=stdin, capture_output=True, check=False, timeout=60
         )
@@ -129,6 +132,30 @@ def test_megabytes_cross_a_network_with_a_small_mtu(services: Services) -> None:
     services.run("kubectl", "exec", "-i", server, "--", *write, stdin=page)
     url = f"http://{pods[0]['status']['podIP']}/big"
     assert services.run("kubectl", "exec", client, "--", "curl", "-sS", url) == page
-    status = json.loads(services.run(sys.executable, "-m", "podwire", "status", "-o", "json"))
+    command = sys.executable, "-m", "podwire", "status", "-o", "json"
+    status = json.loads(services.run(*command, place="controlplane"))
     assert [node["counters"]["send_drops"] for node in status["nodes"]] == [0, 0]
     assert max(node["counters"]["sent"] for node in status["nodes"]) > SIZE / 1450
+
+
+def test_the_ports_of_containers_reject_the_host(services: Services) -> None:
+    url = "http://10.10.64.51:2379/version"
+    curl = "curl", "-sS", "--noproxy", "*", url
+    assert b"etcdserver" in services.run(*curl, place="node-1")
+    assert b"PODWIRE_PEERS does not list its address 10.10.64.1" in services.run(*curl)
+
+    def has_rejected(host: str, port: str) -> bool:
+        line = f"at {host}:{port} rejected "
+        return any(line in path.read_text() for path in services.host.home.glob("*.log"))
+
+    tried = set()
+    for name in ("etcd", "controlplane", "kube-0", "node-1"):
+        for row in services.run("ss", "-Hlntu", place=name).decode().splitlines():
+            protocol, _, _, _, address, *_ = row.split()
+            host, _, port = address.rpartition(":")
+            # The API server requires credentials, and the nodes only send from ephemeral ports.
+            if not host.startswith("127.") and port != "6443" and int(port) < 32768:
+                services.run("bash", "-c", 'echo > "$0"', f"/dev/{protocol}/{host}/{port}")
+                wait_for(f"{address} rejects", functools.partial(has_rejected, host, port))
+                tried.add(port)
+    assert {"2379", "10250", "8472", "8473"} <= tried

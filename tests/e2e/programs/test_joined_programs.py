@@ -166,6 +166,20 @@ def test_a_program_has_the_network_of_a_node(cluster: UserPodwire) -> None:
     wait_for("the route", lambda: "192.0.2.0/24" in cluster.join("node-0", "ip", "route").out)
 
 
+def test_only_programs_that_join_the_node_itself_reach_etcd(cluster: UserPodwire) -> None:
+    manifest = pod("on-host", "node-0", image=PAUSE, hostNetwork=True)
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/on-host", "--timeout=60s")
+    url = f"http://{cluster.status()['etcd']['ip']}:2379/version"
+    # This one shares its real network namespace with the programs of the pod.
+    with cluster.joined("node-0", "sh", "-c", "echo joined; exec sleep 600") as other:
+        assert other.stdout is not None
+        assert other.stdout.readline() == "joined\n"
+        codes = [cluster.join(place, *GET, url).out for place in ("node-0", "on-host", "client")]
+    cluster.kubectl("delete", "pod", "on-host", "--now")
+    assert codes == ["200", "403", "403"]
+
+
 @one_user
 def test_errors_and_exit_codes_are_those_of_a_shell(cluster: UserPodwire) -> None:
     done = cluster.join("client", "no-such-program", check=False)

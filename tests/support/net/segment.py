@@ -28,8 +28,12 @@ class Segment:
             "link set br0 up",
         )
 
+    def namespace(self, name: str) -> str:
+        """Return the network namespace of a machine, or of "host"."""
+        return f"{self._prefix}-{name}"
+
     def _make(self, name: str) -> str:
-        namespace = f"{self._prefix}-{name}"
+        namespace = self.namespace(name)
         subprocess.run(["ip", "netns", "add", namespace], check=True, capture_output=True)
         self._made.append(namespace)
         subprocess.run(["ip", "-n", namespace, "link", "set", "lo", "up"], check=True)
