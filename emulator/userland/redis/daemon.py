@@ -116,14 +116,15 @@ class _Daemon:
             write_log=lambda line: around.write(f"{line}\n"),
         )
         self._file = posixpath.join(config.get("dir"), config.get("dbfilename"))
+        self._append_only_file = posixpath.join(config.get("dir"), config.get("appendfilename"))
+        self._has_failed = False
         self.server.save_file = lambda data: around.files.write(self._file, data)
 
     async def run(self) -> int:
         """Serve until SIGTERM or SHUTDOWN."""
-        server, around = self.server, self._around
-        with contextlib.suppress(OSError):
-            if not server.load_file(around.files.read(self._file)):
-                return 1
+        server = self.server
+        if not self._load() or not self._write_append_only():
+            return 1
         listeners = await self._listen()
         if not listeners:
             server.log(f"Failed listening on port {server.port} (TCP), aborting.", WARNING)
@@ -145,7 +146,30 @@ class _Daemon:
             for connection in list(self._connections.values()):
                 if connection.transport is not None:
                     connection.transport.close()
-        return 0
+        return 1 if self._has_failed else 0
+
+    def _load(self) -> bool:
+        """Load the append-only file if it is in use, or else the snapshot; False if it is wrong."""
+        server, files = self.server, self._around.files
+        if server.config.flag("appendonly"):
+            with contextlib.suppress(OSError):
+                return server.load_append_only(files.read(self._append_only_file))
+        with contextlib.suppress(OSError):
+            return server.load_file(files.read(self._file))
+        return True
+
+    def _write_append_only(self) -> bool:
+        """Bring the append-only file up to date, if it is in use; False after an error."""
+        server = self.server
+        if not server.config.flag("appendonly"):
+            server.append_only.invalidate()
+        elif write := server.append_only.take(server.store):
+            try:
+                self._around.files.write(self._append_only_file, write.data, append=write.append)
+            except OSError as error:
+                server.log(f"Can't write the append-only file: {os_error_text(error)}", WARNING)
+                return False
+        return True
 
     async def _listen(self) -> list[asyncio.AbstractServer]:
         """Listen on each address of ``bind``; none if one without the prefix "-" fails."""
@@ -181,6 +205,8 @@ class _Daemon:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:
                 task.cancel()
+        if self._has_failed:
+            return
         server = self.server
         server.now_ms = int(self.clock.time() * 1000)
         saving = server.stopping
@@ -216,11 +242,16 @@ class _Daemon:
         if self._is_over:  # the last connections close
             return
         server = self.server
-        while server.writable:
+        # No client may get the acknowledgment of a write that a crash would lose.
+        while (is_written := self._write_append_only()) and server.writable:
             client, _ = server.writable.popitem()
             connection = self._connections.get(client)
             if connection is not None and connection.transport is not None:
                 self._send(client, connection, connection.transport)
+        if not is_written:
+            self._is_over = self._has_failed = True
+            self._ended.set()
+            return
         if self._master is not None and server.link is not None and server.link.out:
             self._master.write(bytes(server.link.out))
             server.link.out.clear()

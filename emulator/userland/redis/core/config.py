@@ -17,6 +17,7 @@ _UNITS: Final = {
     "": 1, "b": 1, "k": 1000, "kb": 1024, "m": 1000**2, "mb": 1024**2, "g": 1000**3, "gb": 1024**3,
 }  # fmt: skip
 _SIZE: Final = re.compile(r"(\d{1,15})([a-z]*)")
+_SAVE_POINTS: Final = re.compile(r"\s*([0-9]{1,12}\s+[0-9]{1,12}(\s+|$))*")
 _POLICIES: Final = (
     *("volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"),
     *("allkeys-lru", "allkeys-lfu", "allkeys-random", "noeviction"),
@@ -78,6 +79,11 @@ class Config:
         """True for ``yes``."""
         return self.get(name) == "yes"
 
+    def save_points(self) -> list[tuple[int, int]]:
+        """The seconds and the number of changes after which the server saves a snapshot."""
+        numbers = [int(word) for word in self.get("save").split()]
+        return list(zip(numbers[::2], numbers[1::2], strict=True))
+
     def matching(self, patterns: Sequence[bytes]) -> dict[str, str]:
         """All directives whose name, old or new, matches one of the patterns."""
         everything = {**DEFAULTS, **self.values}
@@ -116,6 +122,10 @@ class Config:
         elif name == "maxmemory-policy" and value not in _POLICIES:
             names = ", ".join(_POLICIES)
             raise ConfigError(f"argument(s) must be one of the following: {names}")
+        elif name == "save" and not _SAVE_POINTS.fullmatch(value):
+            raise ConfigError("Invalid save parameters")
+        elif name == "aclfile" and value:
+            raise ConfigError("Podwire's Redis does not emulate ACL users; use requirepass")
         elif name == "replicaof":
             value = _master(value)
         self.values[name] = value

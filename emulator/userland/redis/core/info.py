@@ -75,7 +75,7 @@ def _persistence(server: Server) -> Fields:
         "rdb_bgsave_in_progress": 0,
         "rdb_last_save_time": server.saved_ms // 1000,
         "rdb_last_bgsave_status": "ok",
-        "aof_enabled": 0,
+        "aof_enabled": int(server.config.flag("appendonly")),
         "aof_rewrite_in_progress": 0,
     }
 

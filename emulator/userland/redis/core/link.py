@@ -220,6 +220,7 @@ class MasterLink:
                 f"Failed trying to load the MASTER synchronization DB from disk: {error}", WARNING
             )
             raise LinkError(str(error)) from None
+        self._server.append_only.invalidate()
         self._server.log(f"MASTER <-> {self.role} sync: Finished with success", NOTICE)
         self._follow(now_ms)
         return True

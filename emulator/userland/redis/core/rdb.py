@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.redis.core.values import Value
 
+_CHECKSUM_BYTES: Final = 8
 _NEWEST: Final = 12
 # Kinds of values.
 _STRING, _LIST, _SET, _ZSET, _HASH, _ZSET_2 = range(6)
@@ -80,13 +81,16 @@ def dump(databases: Iterable[Database]) -> bytes:
             kind, data = _written(value)
             out += bytes([kind]) + _text(key) + data
     # A checksum of 0 means that there is none.
-    return bytes(out) + bytes([_END]) + bytes(8)
+    return bytes(out) + bytes([_END]) + bytes(_CHECKSUM_BYTES)
 
 
 class _Reader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._at = 0
+
+    def rest(self) -> bytes:
+        return self._data[self._at :]
 
     def take(self, size: int) -> bytes:
         part = self._data[self._at : self._at + size]
@@ -185,7 +189,18 @@ class _Reader:
 
 def load(data: bytes) -> list[Database]:
     """The databases of a file; raises WireError."""
+    return _load(_Reader(data))
+
+
+def load_preamble(data: bytes) -> tuple[list[Database], bytes]:
+    """Like ``load``, and also return what follows the snapshot and its checksum."""
     reader = _Reader(data)
+    databases = _load(reader)
+    reader.take(_CHECKSUM_BYTES)
+    return databases, reader.rest()
+
+
+def _load(reader: _Reader) -> list[Database]:
     head = reader.take(9)
     if head[:5] != b"REDIS" or not head[5:].isdigit() or int(head[5:]) > _NEWEST:
         raise WireError(f"not an RDB file of version {_NEWEST} or older: it begins with {head!r}")

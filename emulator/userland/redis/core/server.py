@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
+from podwire.emulator.userland.redis.core.append_only import AppendOnlyFile, parse_append_only
 from podwire.emulator.userland.redis.core.call import Args, Blocked, Call, text_of
 from podwire.emulator.userland.redis.core.client import PAUSE_BYTES, Client, Waiting
 from podwire.emulator.userland.redis.core.commands.table import COMMANDS, NO_REPLY
@@ -44,6 +45,12 @@ if TYPE_CHECKING:
 
 # Connections of one server; ``maxclients`` can only lower it.
 MAX_CLIENTS: Final = 1000
+# Redis waits as long after a snapshot has failed.
+SAVE_RETRY_MS: Final = 5000
+PROTECTED: Final = (
+    "DENIED Redis is running in protected mode because protected mode is enabled and no password "
+    "is set. Set requirepass, or 'protected-mode no', to accept connections from other hosts."
+)
 
 
 class Server:
@@ -74,6 +81,8 @@ class Server:
         self.stopping: bool | None = None
         self.save_file: Callable[[bytes], None] | None = None
         self.saved_ms: int = self.started_ms
+        self._retry_save_ms = 0
+        self.append_only = AppendOnlyFile()
         self.changes = 0
         self.commands = self.connections = self.hits = self.misses = 0
         # Clients with something to send, or to close.
@@ -106,9 +115,18 @@ class Server:
         if len(self.clients) >= min(MAX_CLIENTS, self.config.number("maxclients")):
             self.answer(client, Failure("ERR max number of clients reached"))
             client.closing = True
+        elif self._is_protected() and not address.startswith(("127.", "[::1]")):
+            self.answer(client, Failure(PROTECTED))
+            client.closing = True
         else:
             self.clients[client.id] = client
         return client
+
+    def _is_protected(self) -> bool:
+        """Before version 7, a ``bind`` directive also ends protected mode."""
+        config = self.config
+        is_bound = self.version < (7,) and "bind" in config.values
+        return config.flag("protected-mode") and not config.get("requirepass") and not is_bound
 
     def disconnect(self, client: Client) -> None:
         """A connection has closed."""
@@ -147,6 +165,7 @@ class Server:
     def get_timer(self) -> float | None:
         """The Unix time at which ``handle_timer`` has something to do."""
         times = [self.store.next_expiry_ms, self.link.next_ms if self.link else None]
+        times.append(self._next_save_ms())
         if self.replicas():
             times.append(self._ping_ms)
         times += [each.waiting.until_ms for each in self.clients.values() if each.waiting]
@@ -158,6 +177,11 @@ class Server:
         self.now_ms = now_ms = int(now_s * 1000)
         self.store.remove_expired(now_ms)
         self._propagate_expired()
+        if (save_ms := self._next_save_ms()) is not None and save_ms <= now_ms:
+            try:
+                self.save()
+            except CommandError:
+                self._retry_save_ms = now_ms + SAVE_RETRY_MS
         for client in list(self.clients.values()):
             waiting = client.waiting
             if waiting and waiting.until_ms is not None and waiting.until_ms <= now_ms:
@@ -271,8 +295,11 @@ class Server:
             # What needs no memory may have freed some.
             self.store.memory.full = self.store.memory.full and "m" in command.flags
             self._changed(call)
-            if "w" in command.flags and self.link is None:
-                self._feed(call.db.number, call.effects or [words])
+            if "w" in command.flags:
+                effects = call.effects or [words]
+                self.append_only.record(call.db.number, effects)
+                if self.link is None:
+                    self._feed(call.db.number, effects)
         return reply
 
     def _changed(self, call: Call) -> None:
@@ -327,6 +354,7 @@ class Server:
     def _propagate_expired(self) -> None:
         gone, self.store.gone = self.store.gone, []
         for number, key in gone:
+            self.append_only.record(number, [[b"DEL", key]])
             self._feed(number, [[b"DEL", key]])
 
     def _feed(self, number: int | None, commands: list[Args]) -> None:
@@ -440,6 +468,36 @@ class Server:
         self.changes = 0
         self.log("DB saved on disk")
 
+    def _next_save_ms(self) -> int | None:
+        """The Unix time of the first save point that has enough changes."""
+        if not self.changes:
+            return None
+        waits = [seconds for seconds, changes in self._save_points if self.changes >= changes]
+        return max(self.saved_ms + min(waits) * 1000, self._retry_save_ms) if waits else None
+
+    def load_append_only(self, data: bytes) -> bool:
+        """Take the data of an append-only file; False if it is wrong."""
+        store, was_replica = self.store, self.store.is_replica
+        try:
+            databases, commands = parse_append_only(data)
+            store.replace(databases)
+            # No key may expire between two commands that found it.
+            store.applying = store.is_replica = True
+            for words in commands:
+                name = text_of(words[0]).lower()
+                if name not in COMMANDS or not arity_fits(COMMANDS[name], words):
+                    raise WireError(f"unknown command '{name}'")
+                if name == "select" or "w" in COMMANDS[name].flags:
+                    self.execute(self._master_client, words)
+        except WireError as error:
+            self.log(f"Bad file format reading the append only file: {error}", WARNING)
+            return False
+        store.applying, store.is_replica, self.changes = False, was_replica, 0
+        self._master_client.reset()
+        store.remove_expired(self.now_ms)
+        self.log("DB loaded from append only file: 0.000 seconds")
+        return True
+
     def load_file(self, data: bytes) -> bool:
         """Take the data of a saved file; False if it is wrong."""
         try:
@@ -457,7 +515,8 @@ class Server:
         return True
 
     def apply_limits(self) -> None:
-        """Take ``maxmemory`` from the configuration."""
+        """Take ``maxmemory`` and ``save`` from the configuration."""
+        self._save_points = self.config.save_points()
         limit = self.config.number("maxmemory")
         self.store.memory.limit = min(limit or MAX_MEMORY_BYTES, MAX_MEMORY_BYTES)
         self.store.memory.full = False
