@@ -209,13 +209,13 @@ def real(root: Path, config: str) -> Iterator[subprocess.Popen[str]]:
         process.stderr.close()
 
 
-def ask(request: str) -> bytes:
+def ask(request: str, port: int = PORT) -> bytes:
     import socket
 
     deadline = time.monotonic() + 60
     while True:
         try:
-            client = socket.create_connection((HOST, PORT), timeout=60)
+            client = socket.create_connection((HOST, port), timeout=60)
             break
         except ConnectionRefusedError:
             assert time.monotonic() < deadline

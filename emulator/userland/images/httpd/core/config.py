@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.addr import unbracketed, without_port
+from podwire.emulator.userland.images.httpd.core import access
 from podwire.emulator.userland.images.httpd.core.directives import DIRECTIVES, MISSING, MODULES
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError, Directive, parse
 
@@ -60,18 +61,26 @@ class Setting(NamedTuple):
 
 
 class Section(NamedTuple):
-    """Settings for a directory, files of a name, or a part of the URLs."""
+    """Settings for a directory, files of a name, or a part of the URLs.
+
+    A ``<Proxy>`` section has only ``rules``.  ``<Files>`` can be ``within`` a directory's section.
+    """
 
     kind: str
     pattern: str
     is_regex: bool
     settings: tuple[Setting, ...]
+    rules: tuple[access.Rule, ...]
+    within: Section | None = None
 
     def matches(self, text: str, compiler: Compiler) -> bool:
         """Whether it holds for a path, a file's name or a URL's path."""
         if self.is_regex:
             return compiler(self.pattern, re.NOFLAG).search(text) is not None
         if any(each in self.pattern for each in "*?["):
+            if self.kind == "directory":  # it also applies to all that is below
+                text = "/".join(text.split("/")[: self.pattern.rstrip("/").count("/") + 1])
+                return fnmatch.fnmatchcase(text, self.pattern.rstrip("/"))
             return fnmatch.fnmatchcase(text, self.pattern)
         if self.kind == "files":
             return text == self.pattern
@@ -259,30 +268,44 @@ class _Loader:
         name = each.name.lower()
         plain = name.removesuffix("match")
         if plain in _PLACES and each.block is not None:
-            is_regex = name != plain or each.args[:1] == ("~",)
-            pattern = each.args[-1] if each.args else ""
-            if is_regex:
-                try:
-                    re.compile(pattern)
-                except re.error:
-                    raise each.error("Regex could not be compiled") from None
-            settings = tuple(self._in_section(each.block, each.name))
-            server.sections.append(Section(plain, pattern, is_regex, settings))
+            server.sections += self._sections(each, None)
+        elif name == "proxy" and each.block is not None:
+            section, *_ = self._sections(each, None)
+            server.sections.append(section._replace(settings=()))
+            server.settings += section.settings
+        elif name in access.NAMES:
+            raise each.error(f"{each.name} not allowed here")
         elif each.block is not None:
-            # <Limit>, <Proxy> and others: their settings apply to the server.
             for inner in each.block:
                 self._in_server(inner, server)
-        elif name == "require":
-            raise each.error("Require not allowed here")
         else:
             server.settings.append(self._setting(each))
+
+    def _sections(self, each: Directive, within: Section | None) -> Iterator[Section]:
+        """Yield a section, and then the ``<Files>`` sections inside it."""
+        kind = each.name.lower().removesuffix("match")
+        is_regex = each.name.lower() != kind or each.args[:1] == ("~",)
+        pattern = each.args[-1] if each.args else ""
+        if is_regex:
+            try:
+                re.compile(pattern)
+            except re.error:
+                raise each.error("Regex could not be compiled") from None
+        block = each.block or ()
+        nested = [inner for inner in block if inner.name.lower() in ("files", "filesmatch")]
+        own = [inner for inner in block if inner not in nested]
+        settings = tuple(self._in_section(own, each.name))
+        section = Section(kind, pattern, is_regex, settings, access.parse_rules(own), within)
+        yield section
+        for inner in nested:
+            yield from self._sections(inner, section)
 
     def _in_section(self, block: Iterable[Directive], place: str) -> Iterator[Setting]:
         for each in block:
             self._check(each)
+            if each.name.lower().removesuffix("match") in _PLACES:
+                raise each.error(f"<{each.name} not allowed in <{place}> context")
             if each.block is not None:
-                if each.name.lower() in ("requireall", "requireany", "requirenone"):
-                    yield Setting(f"<{each.name.lower()}", ())
                 yield from self._in_section(each.block, place)
                 continue
             if each.name.lower() in _ONLY_IN_SERVERS:

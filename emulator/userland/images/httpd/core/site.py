@@ -6,12 +6,14 @@ import email.utils
 import posixpath
 import re
 from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from podwire.emulator.base.http_head import join_head, to_bytes
 from podwire.emulator.base.http_urls import authority_of, has_scheme, split_url
-from podwire.emulator.net.addr import address_or_none, prefix_or_none, without_port
+from podwire.emulator.net.addr import without_port
+from podwire.emulator.userland.images.httpd.core.access import is_granted
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
 from podwire.emulator.userland.shell.permissions import READ
@@ -20,7 +22,7 @@ from podwire.emulator.userland.workloads.web_site import byte_range, path_of, ty
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.userland.images.httpd.core.config import Config, Server
+    from podwire.emulator.userland.images.httpd.core.config import Config, Section, Server
     from podwire.emulator.userland.program_io import Files
 
 _METHODS: Final = frozenset(
@@ -141,11 +143,17 @@ class HttpdSite:
             if setting.name == "proxypass" and (to := _mapped(path, setting.args)) is not None:
                 if setting.args[1] == "!":
                     break
-                return _forward(to, info, server)
+                sections = self._sections(server, proxy=to, location=path)
+                return self._rejection(info, sections, f"proxy:{to}") or _forward(to, info, server)
         if redirected := self._redirect(path, info, server.settings):
             return redirected
         target = self._translate(path, server)
-        settings = self._settings(server, path, target)
+        sections = self._sections_of_file(server, path, target)
+        settings = (*server.settings, *(one for each in sections for one in each.settings))
+        rejection = self._rejection(info, sections, target)
+        if rejection := rejection or self._unread_overrides(info, server, target, settings):
+            rejection.settings = settings
+            return rejection
         if redirected := self._redirect(path, info, settings[len(server.settings) :]):
             return redirected
         return self._from_files(info, path, target, settings)
@@ -162,24 +170,56 @@ class HttpdSite:
         root = server.last("documentroot", self._config.path("htdocs"))
         return f"{root.rstrip('/')}{path}"
 
-    def _settings(self, server: Server, path: str, target: str) -> tuple[Setting, ...]:
-        """All that holds for a file: directories, outer ones first, then names, then URLs."""
+    def _sections_of_file(self, server: Server, path: str, target: str) -> list[Section]:
         plain = target.rstrip("/") or "/"
-        texts = {"directory": plain, "files": posixpath.basename(plain), "location": path}
-        order = {"directory": 0, "files": 1, "location": 2}
-        found = [
-            each
-            for each in server.sections
-            if each.matches(texts[each.kind], self._config.compiler)
-        ]
+        name = posixpath.basename(plain)
+        return self._sections(server, directory=plain, files=name, location=path)
+
+    def _sections(self, server: Server, **texts: str) -> list[Section]:
+        """The sections that match the text for their kind, by kind; outer directories are first."""
+
+        def matches(section: Section | None) -> bool:
+            return section is None or (
+                section.kind in texts
+                and section.matches(texts[section.kind], self._config.compiler)
+                and matches(section.within)
+            )
+
+        found = list(filter(matches, server.sections))
         found.sort(
             key=lambda each: (
-                order[each.kind],
-                each.is_regex,
+                list(texts).index(each.kind),
+                each.within is not None,
+                each.is_regex and each.kind == "directory",
                 each.pattern.rstrip("/").count("/") if each.kind == "directory" else 0,
             )
         )
-        return (*server.settings, *(one for each in found for one in each.settings))
+        return found
+
+    def _rejection(
+        self, info: RequestInfo, sections: list[Section], target: str
+    ) -> SiteResponse | None:
+        if is_granted([each.rules for each in sections], info.client, info.method):
+            return None
+        line = f"AH01630: client denied by server configuration: {target}"
+        return self._error(403, info, ("authz_core:error", line))
+
+    def _unread_overrides(
+        self, info: RequestInfo, server: Server, target: str, settings: tuple[Setting, ...]
+    ) -> SiteResponse | None:
+        """Fail if the real server would read a .htaccess file, which may restrict access."""
+        if not any(_allows_overrides([each]) for each in settings):
+            return None
+        names = last(server.settings, "accessfilename", (".htaccess",))
+        for directory in map(str, (PurePosixPath(target), *PurePosixPath(target).parents)):
+            sections = self._sections(server, directory=directory)
+            if not _allows_overrides([one for each in sections for one in each.settings]):
+                continue
+            files = (posixpath.join(directory, name) for name in names)
+            for file in filter(self._files.exists, files):
+                line = f"{file}: not emulated by Podwire; move its directives to httpd.conf"
+                return self._error(500, info, ("core:alert", line))
+        return None
 
     def _redirect(
         self, path: str, info: RequestInfo, settings: Iterable[Setting]
@@ -217,9 +257,6 @@ class HttpdSite:
         self, info: RequestInfo, path: str, target: str, settings: tuple[Setting, ...]
     ) -> SiteResponse:
         files, plain = self._files, target.rstrip("/") or "/"
-        if not _is_granted(settings, info):
-            line = f"AH01630: client denied by server configuration: {target}"
-            return self._error(403, info, ("authz_core:error", line), settings=settings)
         is_dir = files.is_dir(plain)
         if is_dir and not target.endswith("/"):
             query = info.target.partition("?")[2]
@@ -230,8 +267,10 @@ class HttpdSite:
             names = last(settings, "directoryindex", ("index.html",))
             directory = plain.rstrip("/")
             if index := next((each for each in names if files.exists(f"{directory}/{each}")), ""):
-                # <Files> sections are not consulted for the index.
-                found = self._file(info, f"{directory}/{index}", settings)
+                # Of the index's own sections, only the access rules apply.
+                file = f"{directory}/{index}"
+                sections = self._sections_of_file(self.server(info), f"{path}{index}", file)
+                found = self._rejection(info, sections, file) or self._file(info, file, settings)
                 found.uri = f"{path}{index}"
                 return found
         if info.method not in _READING:
@@ -392,30 +431,8 @@ def _forward(to: str, info: RequestInfo, server: Server) -> Forward:
     return Forward(place.hostname or "", place.port or 80, target, keeps, reverse)
 
 
-def _is_in(client: str, network: str) -> bool:
-    """Match a prefix, an address, or the first octets of an IPv4 address."""
-    prefix = prefix_or_none(network, strict=False)
-    return client.startswith(network) if prefix is None else address_or_none(client) in prefix
-
-
-def _is_granted(settings: tuple[Setting, ...], info: RequestInfo) -> bool:
-    """Evaluate the innermost ``Require`` lines: one match is enough."""
-    answers: list[bool] = []
-    for name, args in settings:
-        if name == "require" and args:
-            if args[0] == "all":
-                # A section replaces what outer ones required.
-                answers = [args[1] == "granted"]
-            elif args[0] in ("ip", "host"):
-                answers = [*answers[-1:], any(_is_in(info.client, each) for each in args[1:])]
-                answers = answers[-1:]
-            elif args[0] == "local":
-                answers = [info.client.startswith("127.") or info.client == "::1"]
-        elif name == "deny" and args[-1:] == ("all",):
-            answers = [False]
-        elif name == "allow" and args[-1:] == ("all",):
-            answers = [True]
-    return any(answers) or not answers
+def _allows_overrides(settings: list[Setting]) -> bool:
+    return [word.lower() for word in last(settings, "allowoverride")] not in ([], ["none"])
 
 
 def _has_indexes(settings: tuple[Setting, ...]) -> bool:
