@@ -181,7 +181,7 @@ def test_a_daemonset_that_fits_no_node_is_named() -> None:
         ([node("n", "10.0.0.2")], {"nodes": 2}, "the input has Nodes"),
         (
             [policy("p", {}, "ingress")],
-            {"network": {"networkPolicies": False}},
+            {"network": {"type": "gossip", "networkPolicies": False}},
             "does not enforce NetworkPolicy p",
         ),
         ([node("n", "10.0.0.2")], {"racks": 2}, "racks: cannot be combined"),
