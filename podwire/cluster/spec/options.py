@@ -106,9 +106,8 @@ class Flag(NamedTuple):
         """Return the argument that gives the option a value other than its default."""
         if not self.is_switch:
             return f"{self.name}={self.format(value)}"
-        return (
-            f"--no-{self.name.removeprefix('--')}" if self.is_negatable and not value else self.name
-        )
+        is_negated = self.is_negatable and not value
+        return self.name.replace("--", "--no-") if is_negated else self.name
 
 
 def _invalid(text: str, expected: str) -> Exception:
