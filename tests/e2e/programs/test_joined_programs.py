@@ -181,6 +181,19 @@ def test_only_programs_that_join_the_node_itself_reach_etcd(cluster: UserPodwire
 
 
 @one_user
+def test_kubectl_in_a_joined_shell_reaches_the_cluster(
+    cluster: UserPodwire, tmp_path: Path
+) -> None:
+    (tmp_path / ".bashrc").write_text("export KUBECONFIG=$HOME/work; alias k=kubectl\n")
+    variables = ("env", f"HOME={tmp_path}", f"KUBECONFIG={tmp_path}/work")
+    script = "k get pod client -o name; echo $KUBECONFIG\n"
+    command = [*variables, *cluster.words("join", "client", "--", "bash", "-i")]
+    pod, kubeconfig = cluster.run(command, stdin=script).out.split()
+    assert pod == "pod/client"
+    assert not os.path.exists(kubeconfig)
+
+
+@one_user
 def test_errors_and_exit_codes_are_those_of_a_shell(cluster: UserPodwire) -> None:
     done = cluster.join("client", "no-such-program", check=False)
     assert (done.code, done.err) == (
