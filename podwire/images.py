@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.userland.shell.permissions import Permissions
 from podwire.exports import lazy
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ __all__ = [
     "ContainerContext",
     "File",
     "Image",
+    "Permissions",
     "ShellContext",
     "StackConnector",
     "StackNetwork",

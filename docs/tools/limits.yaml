@@ -478,23 +478,6 @@ Scheduler:
 kubelet:
   - text: Seeing the target's processes from a debug container that runs a real image
     untested: Real images do not run in virtual time.
-  - text: file permission checks (owners and modes are only displayed)
-    probes:
-      - run: >-
-          pod=$(kubectl create -f - -o name) &&
-          kubectl wait $pod --for=jsonpath={.status.phase}=Succeeded && kubectl logs $pod
-        stdin: |
-          apiVersion: v1
-          kind: Pod
-          metadata: {name: reader}
-          spec:
-            restartPolicy: Never
-            securityContext: {runAsUser: 1000}
-            containers:
-              - name: reader
-                image: busybox
-                command: [sh, -c, echo readable > /tmp/file && chmod 0 /tmp/file && cat /tmp/file]
-        prints: readable
   - text: rejecting a pod that names its node for `maxPods` or a taint
     probes:
       - cluster: {rbac: true, kubelet: {maxPods: 1}}

@@ -110,15 +110,18 @@ class RestClient:
         network: ServerNetwork | AsyncioNetwork | None = None,
         read_token: Callable[[], str] | None = None,
         headers: Sequence[tuple[str, str]] = (),
+        timeout_s: float | None = None,
     ) -> None:
         """``rng`` is for jitter; ``network`` is used in place of the host's, or any ``connector``.
 
         ``max_inflight`` limits concurrent requests, and so the open connections. ``notices``
         reports when the server stops answering and when it answers again.  ``read_token``
         returns the current token for each request, if the one of ``config`` gets renewed.  Every
-        request has the ``headers``, whose names may repeat.
+        request has the ``headers``, whose names may repeat.  ``timeout_s`` replaces
+        REQUEST_TIMEOUT_S for requests that are not streams.
         """
         self.config = config
+        self._timeout_s = timeout_s
         self.rng = rng if rng is not None else real_rng()
         self._connector = connector
         self._network = network
@@ -408,7 +411,7 @@ class RestClient:
         data: bytes | None,
         headers: Mapping[str, str] | None,
     ) -> RawResponse:
-        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S)
+        timeout = aiohttp.ClientTimeout(total=self._timeout_s or REQUEST_TIMEOUT_S)
         response = await self._send(method, path, params, data, headers, timeout)
         try:
             body = await response.read()

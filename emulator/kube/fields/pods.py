@@ -117,7 +117,7 @@ _SECURITY: Final = {
         used_by("agents.kubelet.core.sysctls", "name value"),
         limit="The kubelet reports those without an effect with a `NotEmulated` Event.",
     ),
-    "fsGroupChangePolicy": Harmless("it only saves time when a large volume is mounted"),
+    "fsGroupChangePolicy": Implemented("agents.kubelet.file_permissions"),
     "seLinuxChangePolicy": Harmless("real nodes without SELinux ignore it too"),
     "supplementalGroupsPolicy": Harmless(
         "Merge is what real containers do",

@@ -17,6 +17,7 @@ from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.request_head import BAD_HOST
 from podwire.emulator.userland.nginx.core.response import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
+from podwire.emulator.userland.nginx.runtime_files import as_worker
 from podwire.emulator.userland.shell.permissions import READ
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.web_site import log_time, path_of, type_of
@@ -37,10 +38,11 @@ _REASONS: Final = {**TITLES, 200: "OK", 206: "Partial Content", 304: "Not Modifi
 class DefaultSite:
     """The site of the image's configuration."""
 
-    __slots__ = ("_ctx", "_version")
+    __slots__ = ("_as_worker", "_ctx", "_version")
 
     def __init__(self, ctx: ContainerContext, version: str) -> None:
         self._ctx = ctx
+        self._as_worker = as_worker(ctx.files)
         self._version = version
 
     def serve(self, head: RequestHead, transport: asyncio.Transport) -> bool:
@@ -85,7 +87,7 @@ class DefaultSite:
             location = f"http://{head.values.get('host', 'localhost')}{path}/"
             return self._page(head, 301, ("Location", location)), ""
         try:
-            files.check_access(target, READ)
+            self._as_worker.check_access(target, READ)
             size, modified = files.size(target), int(files.mtime(target))
         except PermissionError:
             return self._page(head, 403), f'open() "{target}" failed (13: Permission denied)'

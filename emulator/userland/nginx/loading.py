@@ -14,6 +14,7 @@ from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, NginxSite
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.pages import error_time
+from podwire.emulator.userland.nginx.runtime_files import WORKER, as_worker
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.config import Config
@@ -57,7 +58,7 @@ async def _load(
     site = NginxSite(
         config,
         config.upstreams(addresses),
-        files=ctx.files,
+        files=as_worker(ctx.files, config.main.word("user", WORKER)),
         hostname=ctx.hostname,
         version=version,
         content=content,

@@ -475,14 +475,16 @@ class MemoryFiles:
 
     def _may_search(self, path: str) -> bool:
         """Return whether the user may search all directories above a path."""
-        above = normalize(path)
-        while above != "/":
-            above = posixpath.dirname(above)
-            files, name, _ = self._find(above)
+        files, name, above = self, "", ""
+        for part in normalize(path).split("/")[1:]:
             # Everybody may search a directory that has no entry.
-            recorded = files.permissions.get(name)
+            recorded = files.permissions.get(name or "/")
             if recorded is not None and recorded.is_dir and not self.user.may(EXECUTE, recorded):
-                return False
+                return not part
+            name, above = f"{name}/{part}", f"{above}/{part}"
+            if above in self._mounts:
+                files, base, _ = self._mounts[above]
+                name = base.rstrip("/")
         return True
 
     def _check_search(self, path: str) -> None:

@@ -16,7 +16,7 @@ CAPABILITIES: Final = DEFAULT_CAPABILITIES | {"DAC_READ_SEARCH"}
 
 
 class Permissions(NamedTuple):
-    """The mode and the owner of a file or directory."""
+    """The mode and the owner of a file; in an image, ``is_dir`` creates a directory."""
 
     mode: int
     uid: int = 0

@@ -64,7 +64,11 @@ def _authenticate(visit: Visit, realm: str) -> Outcome | None:
     if not files.exists(path) or files.is_dir(path):
         visit.log_error(f'open() "{path}" failed ({why_missing(files, path)})')
         return visit.fail(403)
-    hashed, name = read_users(files.read(path)).get(user), to_text(user)
+    try:
+        hashed, name = read_users(files.read(path)).get(user), to_text(user)
+    except PermissionError:
+        visit.log_error(f'open() "{path}" failed (13: Permission denied)')
+        return visit.fail(500)
     if hashed is None:
         visit.log_error(f'user "{name}" was not found in "{path}"')
     elif not is_supported(hashed):

@@ -57,11 +57,8 @@ def file_response(visit: Visit, path: str) -> Outcome:
     """The file, a part of it, or 304 if the client has it already."""
     files, request = visit.site.files, visit.request
     whole = visit.error_status not in (0, 200)
-    try:
-        files.check_access(path, READ)
-    except PermissionError:
-        visit.log_error(f'open() "{path}" failed (13: Permission denied)')
-        return visit.fail(403)
+    if is_denied(files, path, READ):
+        return forbidden(visit, path)
     size, modified = files.size(path), files.mtime(path)
     last = email.utils.formatdate(int(modified), usegmt=True)
     etag = f'"{int(modified):x}-{size:x}"' if visit.scope.is_on("etag", default=True) else ""
@@ -90,6 +87,21 @@ def file_response(visit: Visit, path: str) -> Outcome:
         headers=tags,
         tail=() if whole else (described,),
     )
+
+
+def is_denied(files: Files, path: str, wanted: int) -> bool:
+    """Return whether the permissions of a path, or of a directory above it, exclude the workers."""
+    try:
+        files.check_access(path, wanted)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
+def forbidden(visit: Visit, path: str) -> Outcome:
+    """Log that a file's permissions deny access, and respond with 403."""
+    visit.log_error(f'open() "{path}" failed (13: Permission denied)')
+    return visit.fail(403)
 
 
 def why_missing(files: Files, path: str) -> str:

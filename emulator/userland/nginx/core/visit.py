@@ -10,6 +10,8 @@ from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
     content_type,
     file_response,
+    forbidden,
+    is_denied,
     listing,
     why_missing,
     with_charset,
@@ -24,6 +26,7 @@ from podwire.emulator.userland.nginx.core.template import template
 from podwire.emulator.userland.nginx.core.uri import escaped, split_target
 from podwire.emulator.userland.nginx.core.variables import value_of
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
+from podwire.emulator.userland.shell.permissions import EXECUTE, READ
 
 if TYPE_CHECKING:
     import re
@@ -340,6 +343,8 @@ class Visit:
             return self._directory()
         files, path = self.site.files, self.path_of(self.uri)
         if not files.exists(path):
+            if is_denied(files, path, 0):
+                return forbidden(self, path)
             if self.scope.is_on("log_not_found", default=True):
                 self.log_error(f'open() "{path}" failed ({why_missing(files, path)})')
             return self.fail(404)
@@ -356,11 +361,15 @@ class Visit:
                 return self.redirect_inside(name, self.args)
             if files.exists(path + name) and not files.is_dir(path + name):
                 return self.redirect_inside(self.uri + name, self.args)
+        is_listed = self.scope.is_on("autoindex", default=False)
+        wanted = READ | EXECUTE if is_listed else EXECUTE
+        if is_denied(files, path, wanted if files.is_dir(path) else 0):
+            return forbidden(self, path)
         if not files.is_dir(path):
             reason = why_missing(files, path + names[0])
             self.log_error(f'"{path}{names[0]}" is not found ({reason})')
             return self.fail(404)
-        if self.scope.is_on("autoindex", default=False) and self.method != "POST":
+        if is_listed and self.method != "POST":
             page = listing(files, path, self.uri, self.scope)
             return self.response(200, page, kind="text/html", in_chunks=True)
         self.log_error(f'directory index of "{path}" is forbidden')

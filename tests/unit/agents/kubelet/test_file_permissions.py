@@ -124,6 +124,24 @@ async def test_httpd_runs_as_a_user_only_if_it_may_write_its_pid_file(tmp_path: 
         assert await world.fetch(await world.running("volume")) == 200
 
 
+async def test_the_workers_of_nginx_are_not_root(tmp_path: Path) -> None:
+    def page(mode: int) -> dict[str, dict[str, Any]]:
+        items = [{"key": "k", "path": "index.html", "mode": mode}]
+        return {"/usr/share/nginx/html": {"secret": {"secretName": "s", "items": items}}}
+
+    nginx = {"image": "nginx"}
+    configured = nginx | {"command": ["nginx", "-c", "/v/nginx.conf", "-g", "daemon off;"]}
+    async with node(tmp_path) as world:
+        start(world, "open", nginx, {}, page(0o444))
+        start(world, "closed", nginx, {}, page(0o400))
+        start(world, "configured", configured, {}, page(0o400) | {"/v": SCRIPT})
+        start(world, "dropped", nginx | {"securityContext": NO_CAPABILITIES}, {}, {})
+        for name, status in (("open", 200), ("closed", 403), ("configured", 403)):
+            assert await world.fetch(await world.running(name)) == status
+        failure = 'chown("/var/cache/nginx/client_temp", 101) failed (1: '
+        assert failure in await log_of(world, "dropped")
+
+
 async def test_nginx_runs_as_a_user_only_if_it_may_write_its_files(tmp_path: Path) -> None:
     nginx = {"image": "nginx"}
     own_paths = nginx | {"command": ["nginx", "-c", "/v/nginx.conf", "-g", "daemon off;"]}

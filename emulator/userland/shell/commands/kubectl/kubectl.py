@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.kubectl.machine import Host, Machine
 
 # Accepted so that tutorials run unchanged.
-WITHOUT_EFFECT: Final = ("v", "request-timeout", "pod-running-timeout")
+WITHOUT_EFFECT: Final = ("v", "pod-running-timeout")
 # In the browser, this follows an unknown command or flag, which the real kubectl may have.
 LIMITS: Final = "Podwire's built-in kubectl has only the common commands and flags of kubectl.\n"
 HELP: Final = "kubectl controls the Kubernetes cluster manager.\n\nCommands:\n"

@@ -106,6 +106,7 @@ class Session:
                 network=self.ctx.network,
                 user_agent=agent,
                 headers=impersonation_headers(self.args),
+                timeout_s=self._request_timeout_s(),
             )
             if self.release.is_current:
                 self._client.on_warning = self._print_warning
@@ -116,6 +117,11 @@ class Session:
         if text not in self._warnings:
             self._warnings.add(text)
             self.ctx.err(f"Warning: {text}\n")
+
+    def _request_timeout_s(self) -> float | None:
+        """Return ``--request-timeout``, where a plain number means seconds."""
+        text = self.args.text("request-timeout")
+        return int(text) if text.isdecimal() else self.args.duration_s("request-timeout", 0.0)
 
     async def close(self) -> None:
         if self._client is not None:
