@@ -338,7 +338,7 @@ class IngressController:
             if found is None:
                 continue
             has = items(found, "status", "loadBalancer", "ingress")
-            entries = wanted
+            entries: list[Object] = [*wanted]
             if closure := self._closed.get(key):
                 error = STATUS_ERROR + closure.setting
                 ports = [{"port": port, "protocol": "TCP", "error": error} for port in (80, 443)]

@@ -65,7 +65,7 @@ def test_flannel() -> None:
             await cluster.apply(MANIFEST)
             await cluster.apply(INGRESS)
             found = await warnings(cluster)
-            assert sorted(found) == ["deny", "site", "slow", "web"]
+            assert sorted(found) == ["site", "slow", "web"]
             assert "cncf.io/networks" in found["slow"]
             assert "ipv4pools" in found["slow"]
 

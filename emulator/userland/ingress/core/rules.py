@@ -155,7 +155,7 @@ def read_hosts(
         options = effective_options(options_of(ingress), defaults or {})
         key = f"{namespace}/{name_of(ingress)}"
         access = access_of(options, namespace, defaults or {}, known.secrets.get_by_key)
-        hosts = [each.get("host") or ANY_HOST for each in spec.get("rules") or ({},)]
+        hosts = [each.get("host") or ANY_HOST for each in items(spec, "rules") or [{}]]
         if access.closure and access.closure.is_for_host:
             closed_hosts |= dict.fromkeys(hosts, access)
         if access != OPEN:
@@ -205,7 +205,7 @@ def read_hosts(
 
 def _literal_paths(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the host and the start of each path that has no meaning in a regular expression."""
-    for rule in spec.get("rules") or ({},):
+    for rule in items(spec, "rules") or [{}]:
         paths = [each.get("path") or "/" for each in items(rule, "http", "paths")]
         for path in ("/",) if spec.get("defaultBackend") else paths:
             yield rule.get("host") or ANY_HOST, re.split(r"[^\w/.-]", path)[0] or "/"
