@@ -131,6 +131,7 @@ async def test_a_watch_from_before_the_copy_is_gone(machine: Machine) -> None:
     assert raised.value.is_expired
 
 
+@pytest.mark.expected_denial("system:node:a")
 async def test_a_node_reads_only_what_it_may(machine: Machine) -> None:
     for name in "ab":
         await machine.direct.create(PODS, pod(name, name, namespace="default"))
@@ -152,6 +153,7 @@ async def test_a_node_reads_only_what_it_may(machine: Machine) -> None:
         await Upstream.connect(replace(machine.hub.server, token=token_of("a")))
 
 
+@pytest.mark.expected_denial("system:node:a")
 async def test_the_server_authorizes_the_query_that_the_hub_serves(machine: Machine) -> None:
     reader, writer = await asyncio.open_unix_connection(machine.hub.socket)
     writer.write(
@@ -162,6 +164,7 @@ async def test_the_server_authorizes_the_query_that_the_hub_serves(machine: Mach
     writer.close()
 
 
+@pytest.mark.expected_denial("system:node:a")
 async def test_heartbeats_are_stored_together_and_authorized_separately(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -92,6 +92,7 @@ async def test_misspelled_external_and_wrongly_qualified_names(podwire_cluster: 
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, rbac=True)
+@pytest.mark.expected_denial("kube-system:coredns")
 async def test_unavailable_or_misconfigured_coredns(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await start(cluster)
