@@ -298,6 +298,10 @@ class Services:
     def _service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         if new is not None and uses_bgp(new):
             self._needs_bgp.set()
+        # kube-proxy's rules would then take the daemons' own connections.
+        taken = () if new is None else (new.get("spec") or {}).get("externalIPs") or ()
+        if taken and any(format_ip(each.ip) in taken for each in self.config.relays):
+            self.uplink.shortcut.leave()
 
     def _use_system_pods(self, pods: NodeNetwork) -> Coroutine[Any, Any, None]:
         """Stop the daemons until their pods start them; returns the task that waits for that."""

@@ -4,7 +4,8 @@ Emulating the packets of control traffic would double the start of a large clust
 connections begin on the host's sockets, and move into its kernel, open and without losing a byte:
 
 - All of them, before anything but the node's daemons uses its root namespace (``Kernel.expose``),
-  or when a daemon has changed the route of one.  The node has then left the shortcut for good.
+  when a daemon has changed the route of one, or when another machine announces an address.  The
+  node has then left the shortcut for good.
 - Those with one machine, when the link to it gets a fault.
 
 A moved connection has its socket, conntrack entry and neighbor at once, and no handshake is sent.

@@ -97,7 +97,6 @@ def wanted_flows(shape: Shape) -> list[Flow]:
         ]
     if shape.has_all_entrances:
         flows += [Flow(OUTSIDER, "host-port", EDGE_NODE, e, server="edge") for e in shape.versions]
-        # Otherwise the nodes' own requests do not cross the emulated network.
         nodes = NODE_NAMES if shape.control_traffic == "emulated" else ()
         flows += [Flow(each, "api", "kubernetes", primary) for each in ("operator", *nodes)]
     return flows

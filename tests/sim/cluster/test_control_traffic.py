@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 import re
 from typing import TYPE_CHECKING, Any, Final
@@ -151,6 +152,32 @@ def test_the_first_command_lists_the_connections(command: str) -> None:
         return set(re.findall(rf"[:=](179|2379|{API_PORT})\b", listed.stdout))
 
     assert on_both(scenario) == {"179", "2379", str(API_PORT)}
+
+
+def test_a_machine_that_takes_over_the_address_of_a_peer_ends_the_session() -> None:
+    async def scenario(cluster: Cluster) -> Any:
+        peer = (await addresses(cluster))["PEER"]
+        script = f"ip addr add {peer}/32 dev eth0; arping -U -c 1 -I eth0 {peer}"
+        await cluster.exec("client-0", "sh", "-c", script)
+        states = set()
+        for _ in range(90):
+            await asyncio.sleep(1)
+            states.add((await health(cluster))["node-0"][1][0])
+        return states
+
+    assert False in on_both(scenario, clients=1)
+
+
+@pytest.mark.parametrize(("traffic", "counts"), [("host", False), ("emulated", True)])
+def test_only_emulated_counts_packets_from_the_start(traffic: Any, counts: bool) -> None:
+    async def main() -> None:
+        async with podwire.Cluster(
+            nodes=1, dns=False, control_traffic=traffic, time="virtual"
+        ) as cluster:
+            shown = await cluster.exec("node-0", "ip", "-s", "-j", "link", "show", "eth0")
+            assert (json.loads(shown.stdout)[0]["stats64"]["tx"]["packets"] > 0) is counts
+
+    podwire.run(main, time="virtual", seed=1)
 
 
 def test_a_restarted_peer_cannot_pass_a_firewall_by_the_shortcut() -> None:

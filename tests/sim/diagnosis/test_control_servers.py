@@ -68,7 +68,7 @@ async def new_pods_connect(cluster: Cluster, host: str, port: int) -> bool:
     ],
 )
 async def test_a_node_that_cannot_reconnect_is_found(tmp_path: Path, script: str) -> None:
-    async with cluster_of(tmp_path, "nodes: 2\ncontrolTraffic: emulated\n") as cluster:
+    async with cluster_of(tmp_path, "nodes: 2\n") as cluster:
         await sh(cluster, "node-1", script)
         (finding,) = await cluster.diagnose()
         assert "New connections from node-1 to etcd (172.17.4.51:2379) fail." in finding.effects
@@ -77,17 +77,14 @@ async def test_a_node_that_cannot_reconnect_is_found(tmp_path: Path, script: str
         assert not await cluster.diagnose()
 
 
-@pytest.mark.parametrize(
-    "settings", ["controlTraffic: host\n", "controlTraffic: emulated\nnetwork: {type: weave}\n"]
-)
-async def test_a_path_that_no_daemon_uses_is_no_fault(tmp_path: Path, settings: str) -> None:
-    async with cluster_of(tmp_path, f"nodes: 2\n{settings}") as cluster:
+async def test_a_path_that_no_daemon_uses_is_no_fault(tmp_path: Path) -> None:
+    async with cluster_of(tmp_path, "nodes: 2\nnetwork: {type: weave}\n") as cluster:
         await sh(cluster, "node-1", "ip route add blackhole 172.17.4.51/32")
         assert not await cluster.diagnose()
 
 
 async def test_one_finding_names_the_nodes_behind_a_router(tmp_path: Path) -> None:
-    async with cluster_of(tmp_path, f"{IN_RACKS}controlTraffic: host\n") as cluster:
+    async with cluster_of(tmp_path, IN_RACKS) as cluster:
         await sh(cluster, "tor-1", "iptables -A FORWARD -p tcp --dport 6443 --syn -j REJECT")
         (finding,) = await cluster.diagnose()
         assert "tor-1's firewall" in finding.cause
@@ -105,7 +102,7 @@ async def test_one_finding_names_the_nodes_behind_a_router(tmp_path: Path) -> No
 async def test_the_exception_for_the_api_admits_only_the_cluster(
     tmp_path: Path, command: str
 ) -> None:
-    async with cluster_of(tmp_path, f"{ON_NODE_0}controlTraffic: host\n") as cluster:
+    async with cluster_of(tmp_path, ON_NODE_0) as cluster:
         await sh(cluster, "node-0", ALLOW_LIST)
         if command == "trace":
             remedy = (await cluster.trace("client", "kubernetes:443")).remedy
@@ -119,7 +116,7 @@ async def test_the_exception_for_the_api_admits_only_the_cluster(
 
 
 async def test_a_firewall_that_accepts_translated_packets_is_no_fault(tmp_path: Path) -> None:
-    async with cluster_of(tmp_path, f"{ON_NODE_0}controlTraffic: host\n") as cluster:
+    async with cluster_of(tmp_path, ON_NODE_0) as cluster:
         await sh(cluster, "node-0", ALLOW_LIST.replace("RELATED", "RELATED,DNAT"))
         assert await new_pods_connect(cluster, "10.3.0.1", 443)
         assert not await cluster.diagnose()

@@ -10,6 +10,7 @@ import pytest
 from podwire.diagnosis.core import causes
 from tests.support.builders import pod
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
+from tests.support.diagnosis.control_connections import END_CONTROL_CONNECTIONS
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -33,10 +34,13 @@ async def lower_mtus(cluster: Cluster) -> None:
     await asyncio.sleep(5)
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, dns=False, control_traffic="host")
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_smaller_mtu_is_a_note_only_if_all_nodes_have_it(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await lower_mtus(cluster)
+    for node in cluster.nodes:
+        await sh(cluster, node, END_CONTROL_CONNECTIONS)
+    await asyncio.sleep(30)
     notes = [("mtu", "node-0", True), ("mtu", "node-1", True)]
     assert await verdicts(cluster) == notes
     await set_scene(cluster)
@@ -64,14 +68,14 @@ async def test_the_mtu_of_a_client_or_router_is_a_note_if_no_node_has_a_larger_o
     assert [(each.kind, each.node) for each in await cluster.diagnose()] == [("mtu", "client-0")]
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, dns=False, control_traffic="host")
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_an_mtu_that_the_next_pod_exceeds_is_a_finding(podwire_cluster: Cluster) -> None:
     for node in podwire_cluster.nodes:
         await sh(podwire_cluster, node, "ip link set eth0 mtu 1400")
     assert await verdicts(podwire_cluster) == [("mtu", "node-0", False), ("mtu", "node-1", False)]
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, dns=False, control_traffic="emulated")
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_an_mtu_that_stalls_an_established_connection_is_a_finding(
     podwire_cluster: Cluster,
 ) -> None:
@@ -183,7 +187,7 @@ async def test_hairpin_mode_that_is_off_by_design_matters_once_a_pod_needs_it(
     assert "hairpin mode off" in finding.cause
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, dns=False, control_traffic="host")
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_trace_finds_that_large_responses_of_the_api_server_are_lost(
     podwire_cluster: Cluster,
 ) -> None:
@@ -197,7 +201,7 @@ async def test_a_trace_finds_that_large_responses_of_the_api_server_are_lost(
     assert "dropped at node-0's eth0" in trace.cause
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, network="calico", dns=False, control_traffic="host")
+@pytest.mark.podwire(time="virtual", nodes=2, network="calico", dns=False)
 async def test_a_common_mtu_stays_a_note_while_a_session_is_down_for_another_reason(
     podwire_cluster: Cluster,
 ) -> None:
@@ -209,7 +213,7 @@ async def test_a_common_mtu_stays_a_note_while_a_session_is_down_for_another_rea
     assert "mtu" not in [each.kind for each in await cluster.diagnose()]
 
 
-@pytest.mark.podwire(time="virtual", nodes=2, racks=2, dns=False, control_traffic="host")
+@pytest.mark.podwire(time="virtual", nodes=2, racks=2, dns=False)
 async def test_a_common_mtu_is_not_blamed_for_another_device(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await lower_mtus(cluster)

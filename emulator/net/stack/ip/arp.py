@@ -100,6 +100,8 @@ class ArpLayer(Resolver):
         is_gratuitous = sender == target and (
             message.op == REQUEST or message.target_mac == message.sender_mac
         )
+        if is_gratuitous and dev.kind == "underlay":
+            ns.kernel.expose(ns)  # another machine may be taking over the address of a peer
         if sender:
             create = (is_gratuitous or message.op == REPLY) and self._accepts(dev, sender)
             ns.neigh.update(
@@ -120,6 +122,7 @@ class ArpLayer(Resolver):
         ns = self._ns
         return (
             message.op == REQUEST
+            and message.sender_ip != message.target_ip
             and not (self.listeners or self._answered or ns.sysctl.has_arp_settings)
             and not ns.neigh.has(dev, message.sender_ip)
             and not ns.is_local(message.target_ip)

@@ -15,6 +15,7 @@ from tests.generated.diagnosis.changes.site import Step
 from tests.generated.diagnosis.clients import Flow
 from tests.generated.diagnosis.shapes import EDGE_NODE, HOST_PORT, NODES, OUTSIDER
 from tests.generated.diagnosis.survey import IPTABLES
+from tests.support.diagnosis.control_connections import END_CONTROL_CONNECTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -65,7 +66,7 @@ def _require(condition: object) -> None:
 
 def same_mtu(rng: Random, survey: Survey) -> Change:
     """Give all machines a lower MTU, and restart the daemons and the pods."""
-    # On the emulated network, established connections to the API server would stall.
+    # It is slow, so not every shape gets it.
     _require(survey.shape.control_traffic == "host")
     # A calico-node that restarts could take the address of another device.
     devices = {each["ifname"] for each in survey.place(EDGE_NODE).devices}
@@ -78,6 +79,7 @@ def same_mtu(rng: Random, survey: Survey) -> Change:
     for node in NODES:
         names = [each["ifname"] for each in survey.place(node).devices]
         steps += [Step(node, f"ip link del {each}") for each in names if each in _DERIVED_DEVICES]
+        steps.append(Step(node, END_CONTROL_CONNECTIONS))
         steps.append(site.restart_daemons(survey, node))
     return _then(_then(_harmless("same MTU on all nodes", steps), "sleep 15"), _RESTART_PODS)
 

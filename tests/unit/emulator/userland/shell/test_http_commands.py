@@ -20,6 +20,7 @@ import pytest
 from podwire.emulator.base import linux
 from podwire.emulator.base.clock import Clock
 from podwire.emulator.base.eras import ERAS
+from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import Buffer, ShellContext
@@ -93,7 +94,7 @@ class Pod:
         out, err = Buffer(), Buffer()
         context = ShellContext(
             commands=node_commands(),
-            kernel=cast("Any", None),
+            kernel=Kernel("w1", clock=self.clock.monotonic, rng=random.Random(1)),
             ns=cast("Any", None),
             network=cast("Any", self.network),
             files=self.files,
