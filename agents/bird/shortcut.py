@@ -63,22 +63,23 @@ class SignalFinder:
 class SessionShortcut:
     """Makes the connections of one speaker with other nodes movable."""
 
-    def __init__(
-        self,
-        shortcut: Shortcut,
-        network: StackNetwork,
-        own_ip: int,
-        node_at: Callable[[str], int | None],
-        is_node: Callable[[str], bool],
-    ) -> None:
-        """``node_at`` and ``is_node`` take an address of the host; the first may not know yet."""
+    def __init__(self, shortcut: Shortcut, network: StackNetwork, own_ip: int) -> None:
         self.shortcut = shortcut
         self.network = network
         self.own_ip = own_ip
-        self.node_at = node_at
-        self._is_node = is_node
+        # The other nodes' emulated addresses, by those on the host.  Other peers get no signals.
+        self.nodes: dict[str, int] = {}
         # The nodes that no longer use the shortcut with this one.
         self.departed: set[int] = set()
+        # Accepted from an address that is not known to be a node's.
+        self.unidentified: dict[_Session, None] = {}
+
+    def nodes_changed(self) -> None:
+        """Decide on the connections of nodes that were unknown when they connected."""
+        for each in [each for each in self.unidentified if each.remote_ip]:
+            del self.unidentified[each]
+            if each.must_move():
+                each.abort()
 
     def leads_to(self, ip: int) -> bool:
         """Whether a new session with a node may use the host's sockets."""
@@ -86,7 +87,7 @@ class SessionShortcut:
 
     def dialed(self, protocol: asyncio.Protocol, host: str, port: int | None) -> asyncio.Protocol:
         """Return the protocol for a socket that connects to ``host``, for the emulated ``port``."""
-        if self.node_at(host) is None:
+        if host not in self.nodes:
             return protocol
         return _Session(protocol, self, host, port or BGP_PORT, is_client=True)
 
@@ -96,12 +97,13 @@ class SessionShortcut:
         """Return the protocol for an accepted socket; ``port`` is the emulated one."""
 
         def choose(host: str) -> asyncio.Protocol:
-            ip = self.node_at(host)
-            if ip is None and not self._is_node(host):
-                return protocol
-            if self.shortcut.leads_to(ip or 0) or (ip is not None and is_protected(ip)):
-                return _Session(protocol, self, host, port, is_client=False)
-            return _Refusing()
+            ip = self.nodes.get(host)
+            if ip is not None and not self.shortcut.leads_to(ip) and not is_protected(ip):
+                return _Refusing()
+            session = _Session(protocol, self, host, port, is_client=False)
+            if ip is None:
+                self.unidentified[session] = None
+            return session
 
         return _Choosing(choose)
 
@@ -151,7 +153,10 @@ class _Session(MovableTransport):
 
     @property
     def remote_ip(self) -> int:
-        return self._owner.node_at(self._host) or 0
+        return self._owner.nodes.get(self._host, 0)
+
+    def must_move(self) -> bool:
+        return bool(self.remote_ip) and super().must_move()
 
     def move(self) -> None:
         own, other = self._owner.own_ip, self.remote_ip
@@ -171,7 +176,7 @@ class _Session(MovableTransport):
 
     def data_received(self, data: bytes) -> None:
         at = None if self._finder is None else self._finder.find(data)
-        if at is None:
+        if at is None or not self.remote_ip:
             self.above.data_received(data)
             return
         if at:
@@ -221,6 +226,7 @@ class _Session(MovableTransport):
             self._closes_later = True
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._owner.unidentified.pop(self, None)
         if self._next is not None:
             self._next.abort()
         super().connection_lost(exc)

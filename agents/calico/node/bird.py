@@ -27,6 +27,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.stack.packet import UDP
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     import socket
@@ -97,7 +98,7 @@ class NodeBird(WireSpeaker):
         self._has_warned = False
         # The emulated neighbors whose sessions need the host's sockets.
         self._protected: set[int] = set()
-        if machine.links is not None and self._is_routed:
+        if machine.links is not None:
             machine.links.on_change.append(self._links_changed)
         self.configured = asyncio.Event()
         # Set with every configuration, as the port to listen on may have changed.
@@ -113,9 +114,7 @@ class NodeBird(WireSpeaker):
         self._shortcut: SessionShortcut | None = None
         if machine.shortcut is not None and not self._is_routed:
             own_ip = self._node.ip if version == 4 else self._node.ip6
-            self._shortcut = SessionShortcut(
-                machine.shortcut, machine.sockets, own_ip, self._by_host.get, self._node.is_node
-            )
+            self._shortcut = SessionShortcut(machine.shortcut, machine.sockets, own_ip)
         self._names: dict[int, str] = {}
         if self._is_routed:
             self._names = {ip: each.name for ip, each in machine.config.topology.by_address.items()}
@@ -371,19 +370,30 @@ class NodeBird(WireSpeaker):
         """True for nodes if the session's packets take the emulated network."""
         if self._is_routed or self.has_added_address:
             return ip >> 24 != _LOOPBACK
-        shortcut = None if self._node.shared_host else self._shortcut
-        return ip in self._by_ip and (shortcut is None or not shortcut.leads_to(ip))
+        if ip not in self._by_ip or self._node.shared_host:
+            return ip in self._by_ip
+        if self._shortcut is not None and self._by_ip[ip][0] in self._shortcut.nodes:
+            return not self._shortcut.leads_to(ip)
+        return self._links is not None and self._links.are_impaired(self._ipv4_of.get(ip, ip))
+
+    def _is_of_cluster(self, entry: UnderlayEntry) -> bool:
+        """Whether Podwire runs the machine; a real router can have an entry too."""
+        # Nodes that were added later are not in the configuration.
+        is_near = entry.underlay.split(".")[:2] == self._node.host.split(".")[:2]
+        is_planned = is_near and entry.mac_bytes == mac_of(entry.ip_number)
+        return is_planned or self._node.is_node(entry.underlay)
 
     def _links_changed(self) -> None:
-        """Silence the protected sessions of a routed cluster whose links were cut."""
+        """Silence the sessions that cannot leave the host's sockets, if their links were cut."""
         if self._daemon is None or self._links is None:
             return
         drops_all_from = self._links.drops_all_from
+        movable = () if self._shortcut is None else self._shortcut.nodes
         self._daemon.set_silent(
             {
                 host
                 for host, ip in self._by_host.items()
-                if drops_all_from(self._ipv4_of.get(ip, ip))
+                if host not in movable and drops_all_from(self._ipv4_of.get(ip, ip))
             }
         )
 
@@ -425,6 +435,11 @@ class NodeBird(WireSpeaker):
             self._by_ip[ip] = (entry.underlay, port)
             if not self._node.shared_host:
                 self._by_host[entry.underlay] = ip
+                # It stays known when its entry expires, because its session may outlive that.
+                if self._shortcut is not None and self._is_of_cluster(entry):
+                    self._shortcut.nodes[entry.underlay] = ip
             self._names[ip] = entry.name
+        if self._shortcut is not None:
+            self._shortcut.nodes_changed()
         if self._daemon is not None:
             self._daemon.addresses_changed()

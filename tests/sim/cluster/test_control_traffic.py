@@ -180,6 +180,19 @@ def test_only_emulated_counts_packets_from_the_start(traffic: Any, counts: bool)
     podwire.run(main, time="virtual", seed=1)
 
 
+def test_the_session_of_an_added_node_moves_too() -> None:
+    async def scenario(cluster: Cluster) -> Any:
+        await cluster.add_node()
+        return await after(cluster, "iptables -I INPUT -p tcp --syn -j DROP"), await after(
+            cluster, "iptables -I INPUT -p tcp -m multiport --ports 179 -j DROP"
+        )
+
+    assert on_both(scenario, nodes=1) == (
+        HEALTHY,
+        {"node-0": ("True", [False]), "node-1": ("True", [False])},
+    )
+
+
 def test_a_restarted_peer_cannot_pass_a_firewall_by_the_shortcut() -> None:
     async def scenario(cluster: Cluster) -> Any:
         rules = (f"iptables -I {chain} -p tcp --dport 179 --syn -j DROP" for chain in CHAINS)

@@ -237,8 +237,8 @@ async def renewals(cluster: Cluster, node: str, count: int) -> list[datetime.dat
 
 
 @check("all", "controlTraffic")
-async def control_traffic_is_not_emulated(cluster: Cluster) -> None:
-    assert await heartbeat_packets(cluster, "master", MASTER) == 0
+async def control_traffic_meets_rules_with_any_value(cluster: Cluster) -> None:
+    assert await heartbeat_packets(cluster, "master", MASTER) > 0
 
 
 @check("all", "timings.notReadyAfter", "timings.evictAfter")
