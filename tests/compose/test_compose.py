@@ -153,6 +153,11 @@ def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) ->
         "a pod reaches the container",
         lambda: "Directory listing" in project.run(*request, "-m5", check=False).out,
     )
+    fetch = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=3).read())"
+    version = "python3", "-c", fetch, f"http://{project.subnet}.64.51:2379/version"
+    for service, is_admitted in (("app-proxy", True), ("app", False)):
+        done = project.compose(*files, "exec", "-T", service, *version, check=False)
+        assert ("etcdserver" in done.out) == is_admitted
     for service in ("app-proxy", "app"):
         project.compose(*files, "stop", "--timeout", str(int(TIMEOUT_S)), service)
         project.compose(*files, "rm", "--force", service)

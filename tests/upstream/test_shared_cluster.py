@@ -16,6 +16,7 @@ from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.testing.shared_cleanup import Snapshot
 from tests.support.harness import Podwire, wait_for
+from tests.support.listening_sockets import check_all_sockets
 from tests.upstream.scene import check_cut, new_namespace, open_shop, until_delivered
 from tests.upstream.test_features import programs_of
 
@@ -151,3 +152,11 @@ def test_no_program_outlives_the_supervisor(cluster: Podwire) -> None:
     cluster.podwire("hang", "controlplane")
     os.kill(cluster.status()["supervisor"]["pid"], signal.SIGKILL)
     wait_for("no program is left", lambda: all(map(has_ended, programs)))
+
+
+@pytest.mark.root
+def test_no_socket_admits_another_user(cluster: Podwire) -> None:
+    found = check_all_sockets(cluster)
+    # The API server, its token webhook and the extension server.
+    host = cluster.status()["controlplane"]["underlay"]
+    assert len([address for address in found.tcp if address[0] == host]) == 3
