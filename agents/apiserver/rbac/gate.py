@@ -6,13 +6,10 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
-from podwire.agents.apiserver.rbac.core import permissive, reviews
+from podwire.agents.apiserver.rbac.core import reviews
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import (
-    AUTHENTICATED,
     MASTERS,
-    UNAUTHENTICATED,
-    default_objects,
 )
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
 from podwire.agents.apiserver.rbac.core.nodes import (
@@ -48,6 +45,8 @@ class Gate:
     def __init__(self, cache: Cache, denials: Denials) -> None:
         self._cache = cache
         self.denials = denials
+        # Set in the extension server, which gets only what a real API server has authorized.
+        self.is_behind_authorizer = False
         self._policy = policy = Policy()
         self._pods = NodePods()
         follow(cache, "clusterroles", policy.put_role, policy.drop_role)
@@ -56,15 +55,10 @@ class Gate:
         follow(cache, "rolebindings", policy.put_binding, policy.drop_binding)
         follow(cache, "pods", self._pods.put, self._pods.drop)
 
-    def trust_front_end(self) -> None:
-        """Allow everything, in a server that gets only the requests that another has authorized."""
-        self._policy.put_role(next(x for x in default_objects() if name_of(x) == "cluster-admin"))
-        self._policy.put_binding(permissive.binding(AUTHENTICATED, UNAUTHENTICATED))
-
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
         impersonates = "impersonate-" in "".join(request.headers).lower()
-        if MASTERS in user.groups and not impersonates:
+        if (MASTERS in user.groups and not impersonates) or self.is_behind_authorizer:
             return user
         attributes = attributes_of(request.method, request.path, request.query)
         is_topology = request.path in (TOPOLOGY_PATH, MAP_PATH)
@@ -98,7 +92,7 @@ class Gate:
 
     def decide(self, user: UserInfo, attributes: Attributes) -> Decision:
         """Whether a user may do something, and why."""
-        if MASTERS in user.groups:
+        if MASTERS in user.groups or self.is_behind_authorizer:
             return Decision(True)
         node = node_of(user)
         if node is None:

@@ -20,14 +20,13 @@ INHERITED: Final = (
 _FROM_SETTING: Final = "podwire.dev/from-setting"
 
 
-def binding(*groups: str) -> Object:
-    """Return the binding that gives groups all permissions."""
+def _binding(**metadata: object) -> Object:
     return {
         "apiVersion": f"{GROUP}/v1",
         "kind": "ClusterRoleBinding",
-        "metadata": {"name": NAME},
+        "metadata": {"name": NAME, **metadata},
         "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "cluster-admin"},
-        "subjects": [{"apiGroup": GROUP, "kind": "Group", "name": name} for name in groups],
+        "subjects": [{"apiGroup": GROUP, "kind": "Group", "name": AUTHENTICATED}],
     }
 
 
@@ -42,8 +41,7 @@ def wanted_binding(
     if rbac:
         return None
     if rbac is False:
-        metadata = {"name": NAME, "annotations": {_FROM_SETTING: "rbac"}}
-        return stored or binding(AUTHENTICATED) | {"metadata": metadata}
+        return stored or _binding(annotations={_FROM_SETTING: "rbac"})
     if stored is None:
-        return binding(AUTHENTICATED) if was_permissive else None
+        return _binding() if was_permissive else None
     return None if dig(stored, "metadata", "annotations", _FROM_SETTING) else stored

@@ -105,7 +105,7 @@ class Extensions:
         store = RootStore(store, [*(each.root for each in roots.values()), *viewed])
         parts = Assembly(_config_of_parts(config), self._env, store)
         parts.objects.runs = runs
-        parts.gate.trust_front_end()
+        parts.gate.is_behind_authorizer = True
         configuration = self._webhook_configuration()
         registration = Registration(self._client, config, parts.registry, configuration, log)
         async with asyncio.TaskGroup() as group:
