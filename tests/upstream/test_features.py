@@ -106,7 +106,7 @@ def run_web(podwire: Podwire, name: str) -> None:
     repeats="tests/released/test_up_on_homes.py::test_up_resumes_a_stored_cluster"
 )
 def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire: Podwire) -> None:
-    start(podwire, "--nodes", "2")
+    start(podwire, "--nodes", "2", "--no-rbac")
     podwire.kubectl("apply", "-f", "-", stdin=SHOP)
     podwire.kubectl("rollout", "status", "statefulset/web", "--timeout=60s")
     podwire.kubectl("exec", "web-0", "--", "sh", "-c", "echo kept > /data/note")

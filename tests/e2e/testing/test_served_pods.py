@@ -405,6 +405,15 @@ def test_each_pod_has_its_own_in_cluster_configuration(
         before = seen_by_the_test()
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "op"}}
         await cluster.apply(account)
+        await cluster.apply(
+            {
+                "apiVersion": "rbac.authorization.k8s.io/v1",
+                "kind": "RoleBinding",
+                "metadata": {"name": "op"},
+                "roleRef": {"kind": "ClusterRole", "name": "view"},
+                "subjects": [{"kind": "ServiceAccount", "name": "op", "namespace": "default"}],
+            }
+        )
         async with cluster.serve(operator, name="op", replicas=2, service_account="op"):
             await cluster.until(lambda: len(users) == 2, timeout=60)
             assert seen_by_the_test() == before

@@ -63,6 +63,7 @@ async def test_an_exception_admits_pods_also_behind_their_nodes(tmp_path: Path) 
         f"{SYSTEM} deployment/coredns configmap/coredns serviceaccount/coredns {RBAC}",
     ],
 )
+@pytest.mark.expected_denial("kube-system:coredns")
 async def test_an_addon_returns_with_what_it_needs(tmp_path: Path, deletion: str) -> None:
     async with cluster_of(tmp_path, "nodes: 2\nsystemPods: true\nrbac: true\n") as cluster:
         await sh(cluster, "node-0", deletion)

@@ -80,7 +80,7 @@ def cluster_file(network: str, name: str = "every-field") -> File:
         "controlPlane": {"ip": "10.50.0.11"},
         "etcd": {"ip": "10.50.0.9"},
         "controlTraffic": "host",
-        "rbac": True,
+        "rbac": False,
         "nodeNames": "address",
         "timings": {"notReadyAfter": "15s", "evictAfter": "77s"},
         "images": {"unknown": "stand-in"},

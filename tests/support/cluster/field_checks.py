@@ -215,7 +215,7 @@ async def servers(cluster: Cluster) -> None:
     await expect(cluster, "edge", "curl -sm 2 10.50.0.9:2379/version", "etcdserver")
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     curl = f'curl -sm 5 --cacert {account}/ca.crt -H "Authorization: Bearer $(cat {account}/token)"'
-    await expect(cluster, "probe", f"{curl} https://10.96.0.1/api/v1/pods", "pods is forbidden")
+    await expect(cluster, "probe", f"{curl} https://10.96.0.1/api/v1/pods", "PodList")
 
 
 async def heartbeat_packets(cluster: Cluster, node: str, node_name: str) -> int:
