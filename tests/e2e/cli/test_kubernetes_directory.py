@@ -50,7 +50,7 @@ def podwire(tmp_path, monkeypatch, capsys):
 
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path / "home"))
     monkeypatch.delenv("PODWIRE_CLUSTER", raising=False)
-    monkeypatch.setattr(launcher, "run_plan", lambda *_: 0)
+    monkeypatch.setattr(launcher, "run_plan", lambda *_, **__: 0)
     monkeypatch.setattr(launcher, "ClusterDirectory", open_directory)
     monkeypatch.setattr(doctor, "clusters", tuple)
     monkeypatch.setattr(doctor, "real_programs", tuple)

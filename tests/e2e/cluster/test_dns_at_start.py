@@ -22,6 +22,7 @@ COREFILE = {"data": {"Corefile": ".:53 {\n  ready\n  health\n}\n"}}
 
 def test_a_start_waits_for_dns_unless_it_is_broken(tmp_path: Path) -> None:
     podwire = Podwire(tmp_path, f"dns{os.getpid()}")
+    podwire.dns = True
     try:
         for start in (("up", "--nodes", "2", "--detach"), ("start",)):
             podwire.podwire("stop", check=False)
