@@ -37,10 +37,9 @@ async def lower_mtus(cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_smaller_mtu_is_a_note_only_if_all_nodes_have_it(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await lower_mtus(cluster)
     for node in cluster.nodes:
-        await sh(cluster, node, END_CONTROL_CONNECTIONS)
-    await asyncio.sleep(30)
+        await sh(cluster, node, f"ip link set eth0 mtu 1400; {END_CONTROL_CONNECTIONS}")
+    await lower_mtus(cluster)
     notes = [("mtu", "node-0", True), ("mtu", "node-1", True)]
     assert await verdicts(cluster) == notes
     await set_scene(cluster)

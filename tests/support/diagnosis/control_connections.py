@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-_RULE: Final = "OUTPUT -p tcp ! --syn -m conntrack --ctstate NEW -j REJECT --reject-with tcp-reset"
-# After a smaller MTU, open connections keep their segment size and stall.  Each is reset when it
-# next sends, which its keepalive does within 30 s.
+_RULE: Final = "INPUT -p tcp -m conntrack --ctstate INVALID -j REJECT --reject-with tcp-reset"
+_LOOSE: Final = "sysctl -qw net.netfilter.nf_conntrack_tcp_loose"
+# After a smaller MTU, open connections keep their segment size and stall.  The server's end of each
+# is reset when it answers a keepalive, within 30 s, and the node's end by the next one.
 END_CONTROL_CONNECTIONS: Final = (
-    f"iptables -I {_RULE}; "
+    f"{_LOOSE}=0; iptables -I {_RULE}; "
     "for port in 2379 6443; do conntrack -D -p tcp --dport $port || true; done; "
-    f"sleep 35; iptables -D {_RULE}"
+    f"sleep 32; iptables -D {_RULE}; sleep 10; {_LOOSE}=1"
 )

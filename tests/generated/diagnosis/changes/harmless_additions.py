@@ -76,10 +76,10 @@ def same_mtu(rng: Random, survey: Survey) -> Change:
     size = rng.choice([each for each in (1400, 1442, 1450, 1460, 1492) if each >= lowest])
     test = f"ip link show eth0 | grep -q 'mtu {size} '"
     steps = [Step(each, f"ip link set eth0 mtu {size}", test) for each in (*NODES, OUTSIDER)]
+    steps += [Step(each, END_CONTROL_CONNECTIONS) for each in NODES]
     for node in NODES:
         names = [each["ifname"] for each in survey.place(node).devices]
         steps += [Step(node, f"ip link del {each}") for each in names if each in _DERIVED_DEVICES]
-        steps.append(Step(node, END_CONTROL_CONNECTIONS))
         steps.append(site.restart_daemons(survey, node))
     return _then(_then(_harmless("same MTU on all nodes", steps), "sleep 15"), _RESTART_PODS)
 
