@@ -64,5 +64,7 @@ def test_every_field_affects_the_cluster(release: Path) -> None:
             (idle if same else counts).add(name)
     # This one has become the default.
     idle.discard("network.networkPolicies")
+    # Its value "host" means the same as the default.
+    idle.discard("controlTraffic")
     # These can have only one value.
     assert idle - counts == {"apiVersion", "kind"}

@@ -80,6 +80,7 @@ async def test_default_deny_firewalls_get_narrow_rules(podwire_cluster: Cluster)
     for end in (BY_PROTOCOL, "-A INPUT -j DROP", "-P INPUT DROP"):
         for node in cluster.nodes:
             await sh(cluster, node, "iptables -F INPUT; " + FIREWALL.format(end))
+            await sh(cluster, node, "iptables -I INPUT -p tcp --dport 10250 -j ACCEPT")
         remedy = (await cluster.trace("client", "w1:80")).remedy
         assert remedy.count("-p udp --dport 8472 -j ACCEPT") == remedy.count("iptables") == 2
         await apply_remedy(cluster, remedy)
