@@ -54,7 +54,8 @@ def podwire(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(launcher, "ClusterDirectory", open_directory)
     monkeypatch.setattr(doctor, "clusters", tuple)
     monkeypatch.setattr(doctor, "real_programs", tuple)
-    handlers = {each: signal.getsignal(each) for each in (signal.SIGTERM, signal.SIGHUP)}
+    changed = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+    handlers = {each: signal.getsignal(each) for each in changed}
     yield run
     for number, handler in handlers.items():
         signal.signal(number, handler)
@@ -149,7 +150,10 @@ def test_a_stored_real_control_plane_can_move_and_upgrade_by_one_version(podwire
     directory = store(tmp_path, install(tmp_path / "k", "1.31.4"), "1.31.4")
     stored = read_record(directory)
     for words, message in (
-        (("up",), "which the built-in control plane cannot open; resume it with 'podwire start"),
+        (
+            ("up", "--kubernetes="),
+            "which the built-in control plane cannot open; resume it with 'podwire start",
+        ),
         (("up", "--kubernetes", install(tmp_path / "30", "1.30.3")), "cannot be downgraded"),
         (("start", "--kubernetes", install(tmp_path / "33", "1.33.4")), "skip a minor version"),
     ):
@@ -158,6 +162,8 @@ def test_a_stored_real_control_plane_can_move_and_upgrade_by_one_version(podwire
         assert read_record(directory) == stored
     assert "cannot run separately" in podwire("controlplane", "--cluster=lab")[1]
     assert podwire("start", "--name=lab")[0] == 0
+    assert podwire("up", "--name=lab")[0] == 0
+    assert read_record(directory).request == stored.request
 
     moved = (tmp_path / "k").rename(tmp_path / "moved")
     for words in (("start", "--name=lab"), ("doctor",)):
