@@ -154,7 +154,7 @@ def _is_among(method: str, names: Iterable[str]) -> bool:
 
 def _is_in(client: str, words: Iterable[str]) -> bool:
     address = ipaddress.ip_address(client)
-    return any(address in network for network in filter(None, map(_network, words)))
+    return any(network is not None and address in network for network in map(_network, words))
 
 
 def _network(word: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
