@@ -471,7 +471,7 @@ class MemoryFiles:
     def permissions_of(self, path: str) -> Permissions:
         """Return the mode and owner of a file or directory."""
         files, name, _ = self._find(path)
-        return files._permissions(name, is_dir=files._is_dir(name))
+        return files._permissions(name, is_dir=name not in files._files and files._is_dir(name))
 
     def _may_search(self, path: str) -> bool:
         """Return whether the user may search all directories above a path."""
