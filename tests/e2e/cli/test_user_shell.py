@@ -209,7 +209,7 @@ def test_prompt_hooks_do_not_select_another_cluster(
     session.check()
 
 
-def test_zsh_reads_the_files_of_its_own_directory(session: Session) -> None:
+def test_zsh_reads_the_files_in_the_user_s_zdotdir(session: Session) -> None:
     (session.home / "zsh").mkdir()
     (session.home / ".zshrc").rename(session.home / "zsh/.zshrc")
     session.add(".zshenv", "export ZDOTDIR=~/zsh")
