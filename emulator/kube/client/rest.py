@@ -118,7 +118,7 @@ class RestClient:
         reports when the server stops answering and when it answers again.  ``read_token``
         returns the current token for each request, if the one of ``config`` gets renewed.  Every
         request has the ``headers``, whose names may repeat.  ``timeout_s`` replaces
-        REQUEST_TIMEOUT_S for requests that are not streams.
+        REQUEST_TIMEOUT_S, and limits the wait for the beginning of a stream.
         """
         self.config = config
         self._timeout_s = timeout_s
@@ -333,7 +333,11 @@ class RestClient:
     ) -> AsyncGenerator[aiohttp.StreamReader, None]:
         """GET an answer that may last; entering waits for its headers, with the verbs' errors."""
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=REQUEST_TIMEOUT_S)
-        response = await self._send("GET", path, params, None, headers, timeout)
+        try:
+            async with asyncio.timeout(self._timeout_s or None):
+                response = await self._send("GET", path, params, None, headers, timeout)
+        except TimeoutError as error:
+            raise self._unreachable("GET", path, error, sent=True) from None
         try:
             if response.status >= 400:
                 raise status_error(response.status, await response.read(), response.headers)
