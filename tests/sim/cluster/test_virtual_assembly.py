@@ -49,7 +49,7 @@ async def test_the_defaults_are_those_of_the_releases(podwire_cluster: Cluster) 
     await cluster.wait("service/lb", "jsonpath={.status.loadBalancer.ingress[0].ip}=172.17.7.129")
     async with cluster.capture("node-0") as packets:
         await asyncio.sleep(30)
-    assert not packets, "without a cluster file, control traffic is not emulated"
+    assert 6443 in {each.dst_port for each in packets}
 
 
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
