@@ -62,17 +62,18 @@ async def test_the_rules_exist_only_with_a_policy(podwire_cluster: Cluster, netw
     assert await cluster.diagnose() == []
 
 
+@pytest.mark.expected_denial("networkpolicies")
 @pytest.mark.podwire(nodes=2, dns=False, time="virtual")
 async def test_a_first_pod_does_not_start_before_its_node_knows_the_policies(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
     await cluster.apply(DENY)
-    # The kubelet keeps its watch, but the policy controller cannot connect.
-    rule = "OUTPUT -p tcp --syn -j DROP"
-    await sh(cluster, "node-1", f"iptables -I {rule}")
+    await sh(cluster, "node-0", "kubectl delete clusterrolebinding pod-network")
     await cluster.apply(pod("web", "node-1"))
     await asyncio.sleep(20)  # of virtual time
-    assert "veth" not in await sh(cluster, "node-1", "ip link")
-    await sh(cluster, "node-1", f"iptables -D {rule}")
+    assert (await cluster.get("pod/web"))["status"]["phase"] == "Pending"
+    assert "not yet read the NetworkPolicies" in await sh(cluster, "node-0", "kubectl get events")
+    binding = "pod-network --clusterrole=view --serviceaccount=kube-system:pod-network"
+    await sh(cluster, "node-0", f"kubectl create clusterrolebinding {binding}")
     assert not await connects(cluster, await start_pods(cluster))
