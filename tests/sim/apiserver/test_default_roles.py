@@ -42,7 +42,9 @@ async def test_the_binding_follows_the_setting_across_restarts(tmp_path: Path) -
 
 
 @pytest.mark.slow
-async def test_a_cluster_stored_without_rbac_is_permissive_until_told(tmp_path: Path) -> None:
+async def test_an_old_cluster_is_permissive_until_rbac_is_set(
+    tmp_path: Path,
+) -> None:
     store = await stored_without_rbac()
     for rbac, expected in ((None, True), (None, True), (True, False), (None, False)):
         assert await is_permissive(tmp_path, store, rbac) == expected

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.kube.client.denials import recent_denials
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 
@@ -113,6 +114,32 @@ async def test_networks_become_ready_without_system_pods(
     assert await ready(cluster) == everything
 
 
+def ingress_nginx_role() -> list[Any]:
+    """Give the default account the permissions of the manifest's controller and jobs."""
+    group, read = "rbac.authorization.k8s.io", "get list watch"
+    rules = [
+        {"apiGroups": [api_group], "resources": resources.split(), "verbs": verbs.split()}
+        for api_group, resources, verbs in (
+            ("", "configmaps endpoints namespaces nodes pods secrets services", read),
+            ("", "events", "create patch"),
+            ("", "secrets", "create"),
+            ("networking.k8s.io", "ingresses ingressclasses", read),
+            ("networking.k8s.io", "ingresses/status", "update"),
+            ("discovery.k8s.io", "endpointslices", read),
+            ("admissionregistration.k8s.io", "validatingwebhookconfigurations", "get update"),
+        )
+    ]
+    common = {"apiVersion": f"{group}/v1", "metadata": {"name": "own"}}
+    binding = {
+        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "own"},
+        "subjects": [{"kind": "ServiceAccount", "name": "default", "namespace": "default"}],
+    }
+    return [
+        {**common, "kind": "ClusterRole", "rules": rules},
+        {**common, "kind": "ClusterRoleBinding", **binding},
+    ]
+
+
 def ingress_nginx() -> list[Any]:
     def job(*args: str) -> Any:
         image = "registry.k8s.io/ingress-nginx/kube-webhook-certgen:v1.6.9"
@@ -176,7 +203,7 @@ async def test_the_ingress_webhook_gets_its_certificate_and_validates(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
-    await cluster.apply(ingress_nginx())
+    await cluster.apply([*ingress_nginx_role(), *ingress_nginx()])
     for name in ("job/create", "job/patch", "deployment/own"):
         await cluster.wait(name, timeout=300)
     authority = (await cluster.get("secret/admission"))["data"]["ca"]
@@ -196,4 +223,5 @@ async def test_the_ingress_webhook_gets_its_certificate_and_validates(
     ):
         with pytest.raises(ApiError, match=message):
             await cluster.apply(rejected)
+    assert await recent_denials(cluster._api.client) == []
     await cluster.apply([ingress("canary", "/a", canary="true"), ingress("foreign", "/a", "other")])
