@@ -119,6 +119,11 @@ def check_journal(cluster: Podwire, stored: list[dict[str, Any]]) -> None:
     """Check that the journal still has the release's entries, and continues after them."""
     cluster.kubectl("create", "configmap", "upgraded")
     *kept, new = changes(lambda *argv: cluster.podwire(*argv).out)
+    for old, entry in zip(stored, kept, strict=True):
+        # Earlier releases also printed the undos that delete data.
+        if any(line.startswith("there is no undo") for line in entry["details"]):
+            assert re.search(" delete (namespace|persistentvolume|customresourcedef)", old["undo"])
+            old |= {"undo": "", "details": [*old["details"], entry["details"][-1]]}
     assert [each for each in lacks(kept, stored) if ".age_s " not in each] == []
     assert new["summary"] == "ConfigMap upgraded was created"
 
