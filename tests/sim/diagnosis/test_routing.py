@@ -70,6 +70,7 @@ async def test_blocked_control_and_tunnel_traffic(
     await set_scene(cluster)
     ports = [{"port": 80, "nodePort": 30080}]
     await cluster.apply(service("outside", "web", type="NodePort", ports=ports))
+    await cluster.wait("service/outside", "served")
     assert await cluster.diagnose() == []
     for script, *facts in (
         (both_ways("-p tcp --dport 6443"), "the API server", "TCP port 6443", "OUTPUT"),
