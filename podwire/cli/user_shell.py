@@ -12,6 +12,7 @@ import os
 import re
 import shlex
 import shutil
+import subprocess
 import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -59,7 +60,9 @@ _SH_HOOK: Final = "${_PODWIRE_SHELL}/rc.sh"  # the shell expands ENV
 _BASH_HOOK: Final = '. "$_PODWIRE_SHELL/prompt.bash"'
 _FISH_HOOK: Final = "fish/vendor_conf.d/podwire.fish"
 _DEFAULT_DATA_DIRS: Final = "/usr/local/share:/usr/share"
+_PROBE_EXIT_CODE: Final = 42
 _SCRIPTS: Final = {
+    "probe/.zshenv": f"exit {_PROBE_EXIT_CODE}\n",
     # The subshell fails if a variable is read-only.
     "started.sh": """\
 if ( . "$_PODWIRE_SHELL/select.sh" ); then
@@ -184,6 +187,13 @@ def prepare(
     env |= variables | _hook_variables(directory, environ)
     program, *options = argv
     kind = _kind_of(program)
+    if kind == "zsh" and shutil.which(program) and not _reads_zdotdir(argv, directory, env):
+        print(
+            f"podwire: starting {PLAIN_SHELL}, because the system's zshenv makes {program} ignore "
+            "ZDOTDIR, so it could select another cluster; set SHELL to bash or fish",
+            file=sys.stderr,
+        )
+        program, kind = PLAIN_SHELL, "sh"
     if kind in ("bash", "sh") and not _LOGIN.isdisjoint(options):
         env["_PODWIRE_LOGIN"], options = "1", ["-i"]
     if kind == "bash":
@@ -195,6 +205,20 @@ def prepare(
         env["_PODWIRE_USER_ENV"] = environ.get("_PODWIRE_USER_ENV" if is_nested else "ENV", "")
         env["ENV"] = _SH_HOOK
     return Launch([program, *options], env)
+
+
+def _reads_zdotdir(argv: Sequence[str], directory: Path, env: Mapping[str, str]) -> bool:
+    """Whether zsh would run its hook.  No option skips /etc/zshenv, which can prevent that."""
+    probe = subprocess.run(
+        [*argv, "-i", "-c", ""],
+        env={**env, "ZDOTDIR": str(directory / "probe")},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,  # an interactive shell would take the terminal
+        check=False,
+    )
+    return probe.returncode == _PROBE_EXIT_CODE
 
 
 def _hook_variables(directory: Path, environ: Mapping[str, str]) -> dict[str, str]:

@@ -217,6 +217,18 @@ def test_zsh_reads_the_files_in_the_user_s_zdotdir(session: Session) -> None:
     session.check_with_prompt()
 
 
+def test_a_zsh_with_a_forced_zdotdir_is_replaced(
+    session: Session, capsys: pytest.CaptureFixture[str]
+) -> None:
+    # The same effect as an assignment in /etc/zshenv.
+    wrapper = session.scratch / "zsh"
+    wrapper.write_text('#!/bin/sh\nZDOTDIR=$HOME exec zsh "$@"\n')
+    wrapper.chmod(0o755)
+    session.start(str(wrapper))
+    session.check_with_prompt()
+    assert "starting /bin/sh, because the system's zshenv" in capsys.readouterr().err
+
+
 def test_universal_variables_of_fish_are_hidden_and_kept(session: Session) -> None:
     session.start("fish")
     session.type("set -Ux HELM_KUBETOKEN precious")
