@@ -32,8 +32,9 @@ service:
   nodePort: 0
   annotations: {}
 
-# The first machine's volume, for the CA, the list of machines and the built-in etcd.
-# Without it, the cluster starts empty whenever that pod is replaced.
+# A volume for each pod.  The first machine's has the CA, the list of machines and the built-in etcd.
+# The others have their nodes' files, including emulated persistent volumes.  Without volumes, a
+# replaced pod loses these.
 persistence:
   enabled: true
   size: 2Gi

@@ -86,6 +86,22 @@ env:
 {{- end }}
 {{- end }}
 
+{{/* The volume `state` of each pod of a StatefulSet. */}}
+{{- define "podwire.claim" -}}
+volumeClaimTemplates:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata:
+      name: state
+    spec:
+      accessModes: [ReadWriteOnce]
+      {{- with .Values.persistence.storageClass }}
+      storageClassName: {{ quote . }}
+      {{- end }}
+      resources:
+        requests: {storage: {{ .Values.persistence.size }}}
+{{- end }}
+
 {{/* After its first success, the check takes 20 s on purpose, so that it runs rarely. */}}
 {{- define "podwire.probe" -}}
 readinessProbe:

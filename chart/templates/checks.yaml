@@ -80,3 +80,12 @@
 {{- fail (printf "clusterFile has the unknown network %v: use one of %s, or list your image's plug-in in networkPlugins" $type (keys $schema.definitions | sortAlpha | join ", ")) }}
 {{- end }}
 {{- end }}
+
+{{- /* Up to 0.7.0, only the first machine had a claim, and a StatefulSet cannot get one later. */}}
+{{- $first := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-first" .Release.Name) }}
+{{- $machines := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-machine" .Release.Name) }}
+{{- if and .Values.persistence.enabled $first $machines }}
+{{- if and $first.spec.volumeClaimTemplates (not $machines.spec.volumeClaimTemplates) }}
+{{- fail (printf "the machines' pods need volumes, which an existing StatefulSet cannot get. Replacing these pods loses their nodes' files, including emulated persistent volumes, so copy what you need. Then run 'kubectl --namespace %s delete statefulset %s-machine', and upgrade again" .Release.Namespace .Release.Name) }}
+{{- end }}
+{{- end }}

@@ -93,16 +93,5 @@ spec:
           secret: {secretName: {{ quote . }}, defaultMode: 288} # 0440
         {{- end }}
   {{- if .Values.persistence.enabled }}
-  volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        name: state
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ .Values.persistence.size }}}
+  {{- include "podwire.claim" . | nindent 2 }}
   {{- end }}

@@ -47,5 +47,10 @@ spec:
             - {name: state, mountPath: /var/lib/podwire}
             - {name: tmp, mountPath: /tmp}
       volumes:
-        - {name: state, emptyDir: {}}
         - {name: tmp, emptyDir: {}}
+        {{- if not .Values.persistence.enabled }}
+        - {name: state, emptyDir: {}}
+        {{- end }}
+  {{- if .Values.persistence.enabled }}
+  {{- include "podwire.claim" . | nindent 2 }}
+  {{- end }}

@@ -28,16 +28,18 @@ SMALL: Final = {"machines": 1, "nodesPerMachine": 1, "persistence": {"enabled": 
 VOLUME: Final = """
 apiVersion: v1
 kind: PersistentVolume
-metadata: {name: first}
+metadata: {name: %(pod)s}
 spec:
+  claimRef: {namespace: default, name: state-lab-%(pod)s}
   capacity: {storage: 2Gi}
   accessModes: [ReadWriteOnce]
-  local: {path: %s}
+  local: {path: %(path)s}
   nodeAffinity:
     required:
       nodeSelectorTerms:
-        - matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k1]}]
+        - matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%(node)s]}]
 """
+VOLUME_NODES: Final = {"first-0": "k1", "machine-0": "k1", "machine-1": "k2", "machine-2": "k2"}
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -114,8 +116,9 @@ def lab() -> Iterator[Lab]:
 
 
 def test_install_under_the_restricted_standard(lab: Lab) -> None:
-    volume = tempfile.mkdtemp(dir=os.environ["LAB"])
-    lab.real.kubectl("apply", "-f", "-", stdin=VOLUME % volume)
+    for name, node in VOLUME_NODES.items():
+        volume = {"pod": name, "node": node, "path": tempfile.mkdtemp(dir=os.environ["LAB"])}
+        lab.real.kubectl("apply", "-f", "-", stdin=VOLUME % volume)
     lab.real.kubectl("label", "namespace/default", "pod-security.kubernetes.io/enforce=restricted")
     lab.helm("install", "--set", "machines=2,nodesPerMachine=2,network=flannel")
     pods = lab.real.get("pods", "-l", "app.kubernetes.io/component=machine")["items"]
@@ -156,7 +159,11 @@ def test_trace_and_partition(lab: Lab) -> None:
 
 def test_a_deleted_pod_returns_with_its_nodes(lab: Lab) -> None:
     before = lab.nodes()
+    node = next(name for name, (machine, _) in before.items() if machine == "lab-machine-1")
+    file = f"/var/lib/podwire/clusters/podwire/nodes/{node}/kept"
+    lab.real.kubectl("exec", "lab-machine-1", "--", "touch", file)
     lab.replace_pod("lab-machine-1")
+    lab.real.kubectl("exec", "lab-machine-1", "--", "test", "-e", file)
     wait_for("the page arrives", lab.gets_page, WAIT_S)
     assert lab.nodes() == before
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import shutil
 import subprocess
 import tomllib
 from typing import TYPE_CHECKING, Any, Final
@@ -26,6 +27,7 @@ from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 HELM: Final = fetched("helm").get("4", "")
 CHART: Final = str(ROOT / "chart")
@@ -181,6 +183,20 @@ def test_podwire_accepts_the_arguments(helm: Helm) -> None:
     assert objects["Service/lab"]["spec"]["ports"][0]["nodePort"] == 30444
 
 
+@pytest.mark.parametrize("enabled", [True, False])
+def test_persistence_gives_every_machine_a_claim(helm: Helm, enabled: bool) -> None:
+    objects = helm.render({"persistence": {"enabled": enabled, "storageClass": "fast"}})
+    for name in ("StatefulSet/lab-first", "StatefulSet/lab-machine"):
+        spec = objects[name]["spec"]
+        claims = {
+            claim["metadata"]["name"]: claim["spec"]["storageClassName"]
+            for claim in spec.get("volumeClaimTemplates", ())
+        }
+        assert claims == ({"state": "fast"} if enabled else {})
+        volumes = {volume["name"] for volume in spec["template"]["spec"]["volumes"]}
+        assert ("state" in volumes) is not enabled
+
+
 def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
     fields = json.loads((ROOT / "docs/cluster.schema.json").read_text())["properties"]
     file = json.dumps(dict.fromkeys(fields.keys() - {"nodes"}))
@@ -294,3 +310,20 @@ def test_an_upgrade_keeps_the_token_and_rejects_another_cluster(helm: Helm, serv
     assert "network cannot change" in helm.run(*upgrade, values={"machines": 6}).stderr
     resized = helm.run(*upgrade, values={"network": "gossip", "nodesPerMachine": 11})
     assert "nodesPerMachine cannot change" in resized.stderr
+
+
+def test_an_upgrade_explains_how_machines_get_claims(
+    helm: Helm, server: Client, tmp_path: Path
+) -> None:
+    old = shutil.copytree(CHART, tmp_path / "chart")
+    template = old / "templates/machines.yaml"
+    template.write_text(template.read_text().replace(".Values.persistence.enabled", "false"))
+    installed = helm.run("install", "old", str(old))
+    assert installed.returncode == 0, installed.stderr
+    upgrade = ("upgrade", "old", CHART, "--no-hooks")
+    assert "delete statefulset old-machine'" in helm.run(*upgrade).stderr
+    path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/old-machine"
+    assert server.send("DELETE", path).status == 200
+    upgraded = helm.run(*upgrade)
+    assert upgraded.returncode == 0, upgraded.stderr
+    assert server.send("GET", path).body["spec"]["volumeClaimTemplates"]
