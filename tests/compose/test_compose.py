@@ -216,13 +216,21 @@ def test_no_container_has_any_privilege(project: Project) -> None:
             assert [binding["HostIp"] for binding in bindings] == [expected]
 
 
-def test_the_host_deploys_pods_and_reaches_them(project: Project) -> None:
+def test_only_containers_reach_an_unpublished_node_port(project: Project) -> None:
     project.kubectl("create", "deployment", "shop", "--image=nginx:1.7.9", "--replicas=2")
     project.kubectl("create", "service", "nodeport", "shop", "--tcp=80:80", "--node-port=30090")
     project.kubectl("rollout", "status", "deployment/shop", f"--timeout={TIMEOUT_S}s")
+    fetch = "import sys, urllib.request as r; print(r.build_opener(r.ProxyHandler({}))"
+    fetch += ".open(sys.argv[1], timeout=5).read())"
     for host in NODES.values():
-        address = f"{project.subnet}.{host}:30090"
-        wait_until(f"{address} serves the page", lambda at=address: project.serves_page(at))
+        url = f"http://{project.subnet}.{host}:30090"
+        peer = "exec", "-T", "ui", "python3", "-c", fetch, url
+        wait_until(
+            f"{url} serves the page",
+            lambda argv=peer: WELCOME in project.compose(*argv, check=False).out,
+        )
+        from_host = project.run("curl", "-sS", "--noproxy", "*", url)
+        assert "PODWIRE_PEERS does not list its address" in from_host.out
 
 
 def test_pods_of_two_containers_reach_each_other(project: Project) -> None:

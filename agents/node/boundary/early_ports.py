@@ -41,7 +41,7 @@ class EarlyPorts:
         for port in self._stored:
             with contextlib.suppress(OSError):  # another program has it
                 self._sockets[port] = listen_tcp(
-                    host, port, guard=guard.for_applications(host), what=PORT_NAME
+                    host, port, guard=guard.for_applications("tcp", host, port), what=PORT_NAME
                 )
         if self._sockets:
             asyncio.get_running_loop().call_later(HOLD_S, self.close)

@@ -189,7 +189,9 @@ class NodePorts:
         """Let clients of a real address reach a port of the node."""
         loop = self._boundary.loop
         is_control = (protocol, port) in self._of_network
-        guard = self._guard if is_control else self._guard.for_applications(host)
+        guard = (
+            self._guard if is_control else self._guard.for_applications(protocol, host, real_port)
+        )
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:

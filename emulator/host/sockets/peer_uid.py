@@ -23,6 +23,7 @@ from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.host.sockets.core.peer_uid import (
     MAX_REPORTED,
     PEERS_VARIABLE,
+    PUBLISHED_VARIABLE,
     ROOT,
     PeerAdmission,
     Reports,
@@ -32,6 +33,7 @@ from podwire.emulator.host.sockets.core.peer_uid import (
     authorize_sender,
     authorize_server,
     parse_peers,
+    parse_published_ports,
 )
 from podwire.emulator.net.wire.sock_diag import TCP, UDP, emit_query, parse_reply
 
@@ -147,6 +149,7 @@ class PeerUidCheck:
         self._owners = SocketOwners()
         self._is_checked = False
         self._peers: tuple[Prefix, ...] | None = None
+        self._published: frozenset[tuple[str, int]] = frozenset()
         self._reports = Reports()
         self._rejected: set[asyncio.Task[Any]] = set()
 
@@ -199,13 +202,16 @@ class PeerUidCheck:
         """Return the guard for servers that every user may connect to."""
         return FOR_ALL
 
-    def for_applications(self, host: str) -> PeerUidCheck:
-        """Return the guard for the ports of Services and pods at an address.
+    def for_applications(self, protocol: str, host: str, port: int) -> PeerUidCheck:
+        """Return the guard for a port of a Service or a pod.
 
-        Outside loopback, they are meant to be published, and a container engine's proxy connects
-        from the host or as another user.
+        Outside loopback, it is open unless PODWIRE_PEERS is set.  The ports in PODWIRE_PUBLISHED
+        stay open, because a container engine's proxy connects from the host or as another user.
         """
-        return self if is_loopback(host) else self.for_all()
+        if is_loopback(host):
+            return self
+        has_peers = self._is_supported() and self._peers is not None
+        return self if has_peers and (protocol, port) not in self._published else self.for_all()
 
     def senders(
         self, host: str, port: int, what: str, is_node: Callable[[str], bool] = lambda host: False
@@ -225,6 +231,7 @@ class PeerUidCheck:
         """
         if not self.is_open and not self._is_checked:
             self._peers = parse_peers(os.environ.get(PEERS_VARIABLE, ""))
+            self._published = parse_published_ports(os.environ.get(PUBLISHED_VARIABLE, ""))
             self._is_checked = True
             try:
                 self._owners.check()

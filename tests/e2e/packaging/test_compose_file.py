@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from podwire import healthcheck
-from podwire.emulator.host.sockets.core.peer_uid import PEERS_VARIABLE
+from podwire.emulator.host.sockets.core.peer_uid import PEERS_VARIABLE, PUBLISHED_VARIABLE
 from tests.support.harness import Podwire, wait_for
 from tests.support.net.segment import Segment
 from tests.support.paths import ROOT
@@ -58,11 +58,12 @@ class Services:
             "--data-dir=/var/lib/etcd": f"--data-dir={self.host.home / 'etcd'}",
         }
         words = [places.get(word, word) for word in self.file["services"][service]["command"]]
-        peers = self.file["services"][service]["environment"][PEERS_VARIABLE]
+        environment = self.file["services"][service]["environment"]
+        access = {key: environment.get(key, "") for key in (PEERS_VARIABLE, PUBLISHED_VARIABLE)}
         with (self.host.home / f"{name}.log").open("wb") as log:
             process = subprocess.Popen(
                 [*self.segment.add(name, address), sys.executable, "-m", "podwire", *words],
-                env={**self.host.env, healthcheck.VARIABLE: str(health), PEERS_VARIABLE: peers},
+                env={**self.host.env, healthcheck.VARIABLE: str(health), **access},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -159,3 +160,24 @@ def test_the_ports_of_containers_reject_the_host(services: Services) -> None:
                 wait_for(f"{address} rejects", functools.partial(has_rejected, host, port))
                 tried.add(port)
     assert {"2379", "10250", "8472", "8473"} <= tried
+
+
+def test_the_host_reaches_only_published_node_ports(services: Services) -> None:
+    services.run("kubectl", "create", "deployment", "shop", "--image=nginx:1.7.9")
+    services.run("kubectl", "rollout", "status", "deployment/shop", "--timeout=30s")
+    ports = [{"name": f"p{n}", "port": n, "targetPort": 80, "nodePort": n} for n in (30080, 30090)]
+    spec = {"type": "NodePort", "selector": {"app": "shop"}, "ports": ports}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "shop"}, "spec": spec}
+    services.run("kubectl", "create", "-f", "-", stdin=json.dumps(service).encode())
+
+    def get(address: str, place: str = "host") -> bytes:
+        return services.run("sh", "-c", 'curl -sm 5 --noproxy "*" "$0" || :', address, place=place)
+
+    try:
+        for address in ("10.10.68.222:30080", "10.10.68.222:30090", "10.10.72.0:30080"):
+            wait_for(f"{address} serves", lambda at=address: b"nginx" in get(at, "controlplane"))
+        assert b"nginx" in get("10.10.68.222:30080")
+        for address in ("10.10.68.222:30090", "10.10.72.0:30080"):
+            assert b"PODWIRE_PEERS does not list its address 10.10.64.1" in get(address)
+    finally:
+        services.run("kubectl", "delete", "service", "shop")

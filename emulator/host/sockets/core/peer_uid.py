@@ -7,6 +7,7 @@ reach its address too, and only their source address tells them from the cluster
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
 ROOT: Final = 0
 PEERS_VARIABLE: Final = "PODWIRE_PEERS"
+PUBLISHED_VARIABLE: Final = "PODWIRE_PUBLISHED"
 # In these states, Linux replaces a socket without a file by a small record that always has user 0.
 _OWNERLESS: Final = (SYN_RECV, FIN_WAIT2, TIME_WAIT)
 # Only root binds ports below net.ipv4.ip_unprivileged_port_start.  A kernel's vxlan device has no
@@ -55,6 +57,20 @@ def parse_peers(text: str) -> tuple[Prefix, ...] | None:
         raise UsageError(
             f"{PEERS_VARIABLE}: {error}; list IP addresses or prefixes, separated by commas"
         ) from None
+
+
+def parse_published_ports(text: str) -> frozenset[tuple[str, int]]:
+    """Parse PODWIRE_PUBLISHED into pairs of a protocol and a port."""
+    ports = set()
+    for word in text.replace(",", " ").split():
+        found = re.fullmatch(r"([0-9]{1,5})(?:/(tcp|udp))?", word)
+        if found is None or not 0 < int(found[1]) < 65536:
+            raise UsageError(
+                f"{PUBLISHED_VARIABLE}: invalid port {word!r}; list ports such as 30080 or "
+                "30053/udp, separated by commas"
+            )
+        ports.add((found[2] or "tcp", int(found[1])))
+    return frozenset(ports)
 
 
 def authorize_remote(address: str, peers: tuple[Prefix, ...] | None) -> PeerAdmission:

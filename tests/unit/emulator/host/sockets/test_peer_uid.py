@@ -359,6 +359,30 @@ def test_invalid_peers_are_reported_before_a_port_opens(guard: PeerUidCheck, mon
             guard.listen(HOST, 0, "etcd")
 
 
+@pytest.mark.parametrize(
+    ("peers", "port", "is_open"),
+    [
+        ("", ("tcp", "192.0.2.9", 30090), True),
+        ("192.0.2.5", ("tcp", "192.0.2.9", 30090), False),
+        ("192.0.2.5", ("tcp", "192.0.2.9", 30080), True),
+        ("192.0.2.5", ("udp", "192.0.2.9", 30080), False),
+        ("192.0.2.5", ("udp", "192.0.2.9", 30053), True),
+        ("192.0.2.5", ("tcp", HOST, 30080), False),
+    ],
+)
+def test_only_published_ports_are_exempt_from_the_peers(peers, port, is_open, monkeypatch) -> None:
+    monkeypatch.setenv("PODWIRE_PEERS", peers)
+    monkeypatch.setenv("PODWIRE_PUBLISHED", "30080, 30053/udp")
+    assert PeerUidCheck().for_applications(*port).is_open is is_open
+
+
+@pytest.mark.parametrize("text", ["0", "65536", "80/sctp", "8080:80"])
+def test_invalid_published_ports_are_reported_before_a_port_opens(text, monkeypatch) -> None:
+    monkeypatch.setenv("PODWIRE_PUBLISHED", text)
+    with pytest.raises(UsageError, match=f"PODWIRE_PUBLISHED: invalid port '{text}'"):
+        PeerUidCheck().listen(HOST, 0, "etcd")
+
+
 def test_a_local_sender_is_checked_by_its_owner_at_any_address(
     guard: PeerUidCheck, monkeypatch
 ) -> None:
