@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.agents.bird.core.config import BGP_PORT
 from podwire.agents.bird.core.events import Dial, Event, HangUp, PeerListChanged, ProtocolLogged
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from podwire.agents.bird.shortcut import SessionShortcut
 
 Address = tuple[str, int]
+# The TTL to send with and the least one to accept, of a socket without options.
+_DEFAULT_TTL: Final = (64, 0)
 
 
 class BirdDaemon:
@@ -93,8 +95,8 @@ class BirdDaemon:
         self._md5_keys: dict[str, str] = {}
         # Called when they change, with the key for each neighbor's address on the host.
         self.on_keys: Callable[[dict[str, str]], None] = lambda keys: None
-        self._is_simulated = bool(getattr(self.loop, "fabric", None))
-        self._has_warned = False
+        # The network of virtual time; None in real time.
+        self._fabric: Any = getattr(self.loop, "fabric", None)
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at: float | None = None
         self._working = False
@@ -385,7 +387,10 @@ class BirdDaemon:
             port = self._host_port(dial.port)
         tcp = TcpConnection(self, dial.connection)
         protocol = tcp if self._shortcut is None else self._shortcut.dialed(tcp, host, dial.port)
-        if not isinstance(loop, asyncio.SelectorEventLoop) or self._is_simulated:
+        if self._fabric is not None:
+            await self._fabric.connect(lambda: protocol, host, port, syn=dial)
+            return tcp
+        if not isinstance(loop, asyncio.SelectorEventLoop):
             await loop.create_connection(lambda: protocol, host, port)
             return tcp
         local = self._local_host
@@ -454,8 +459,8 @@ class BirdDaemon:
             neighbor = self._name_of(host)
             if neighbor is not None and self.speaker.has_neighbor(neighbor):
                 self._pending.release(tcp)
-                if any(peer.config.password for peer in self.speaker.peers_at(neighbor)):
-                    tcp.abort()  # accepted before the listener had a key, so it is not signed
+                if self._is_protected(neighbor):
+                    tcp.abort()  # its handshake was accepted without a check of key or TTL
                 else:
                     self.do_now(functools.partial(tcp.accept, host))
 
@@ -476,13 +481,24 @@ class BirdDaemon:
             protect_accepted(sock, *peer.ttl)
             return
 
+    def _admits(self, host: str, dial: Dial | None) -> bool:
+        """Check a simulated handshake as the kernels of both ends would: its key and its TTLs."""
+        if dial is None:
+            key, (their_ttl, their_least) = "", _DEFAULT_TTL
+        else:
+            key, their_ttl, their_least = dial.password, dial.ttl, dial.min_ttl
+        neighbor = self._name_of(host)
+        peers = () if neighbor is None else self.speaker.peers_at(neighbor)
+        ttl, least = next((peer.ttl for peer in peers), _DEFAULT_TTL)
+        return key == self._md5_keys.get(host, "") and their_ttl >= least and ttl >= their_least
+
     def _update_keys(self) -> None:
         """Set the listening sockets' options for neighbours: MD5 keys, TTL security."""
-        if self.speaker.protected and self._is_simulated and not self._has_warned:
-            self._has_warned = True
-            self._log.warning("BGP passwords and TTL security are not emulated in virtual time")
         if not self._listeners():
             return
+        if self._fabric is not None:
+            for listener in self._listeners():
+                cast("Any", listener).admits = self._admits
         if any(peer.config.ttl_security for peer in self.speaker.protected.values()):
             # A peer with TTL security ignores a handshake that does not come with 255.
             for listener in self._listeners():

@@ -299,9 +299,12 @@ class Fabric:
     # Streams
 
     async def connect(
-        self, factory: Callable[[], Any], name: str, port: int, local: str = ""
+        self, factory: Callable[[], Any], name: str, port: int, local: str = "", syn: object = None
     ) -> tuple[SimStreamTransport, Any]:
-        """Connect as Linux does: refused immediately, or ETIMEDOUT after 127 s of silence."""
+        """Connect as Linux does: refused immediately, or ETIMEDOUT after 127 s of silence.
+
+        ``syn`` represents the client's IP and TCP options, for ``SimServer.admits``.
+        """
         here, address = self._here(), self.resolve(name)
         there = self._by_address.get(address)
         if there is None:
@@ -311,7 +314,10 @@ class Fabric:
             if self.is_reachable(here, there):
                 latency_s = self.latency_s(here, there)
                 await asyncio.sleep(latency_s)
-                if self.is_reachable(here, there):
+                server = self._servers.get((address, port))
+                admits = None if server is None else server.admits
+                is_admitted = admits is None or admits(local or here.address, syn)
+                if is_admitted and self.is_reachable(here, there):
                     return await self._handshake(factory, here, there, local, address, port)
             await self._until_next_syn(here, there, wait_s)
         raise linux.error(linux.ETIMEDOUT, f"Connect call failed ('{address}', {port})")

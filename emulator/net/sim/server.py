@@ -40,6 +40,8 @@ class SimServer(asyncio.AbstractServer):
         self.addresses = addresses
         # Called when a connection enters the backlog.
         self.on_readable: Callable[[], object] | None = None
+        # Decides by a client's address and the ``syn`` of ``Fabric.connect`` whether to respond.
+        self.admits: Callable[[str, Any], bool] | None = None
         self._fabric = fabric
         self._factory: Callable[[], Any] | None = None
         self._backlog: list[SimStreamTransport] = []
@@ -86,7 +88,7 @@ class SimServer(asyncio.AbstractServer):
         """Do nothing: the socket listens from its creation."""
 
     def setsockopt(self, *_: object) -> None:
-        """Do nothing: simulated connections have no IP headers or TCP options."""
+        """Do nothing: simulated connections have no headers, so ``admits`` checks options."""
 
     def __enter__(self) -> SimServer:
         return self

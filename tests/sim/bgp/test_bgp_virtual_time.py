@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import random
 from typing import TYPE_CHECKING
 
@@ -144,3 +146,27 @@ def test_a_day_of_keepalives_changes_nothing() -> None:
         return len(nodes[0].nets)
 
     assert simulate(main) == 2
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "peers"),
+    [
+        ({"password": "a"}, {"password": "a"}, True),
+        ({"password": "a"}, {"password": "b"}, False),
+        ({"password": "a"}, {}, False),
+        ({"ttl_security": True}, {"ttl_security": True}, True),
+        ({"ttl_security": True}, {}, False),
+    ],
+)
+def test_a_session_needs_the_same_protection_at_both_ends(
+    one: dict[str, object], other: dict[str, object], peers: bool
+) -> None:
+    async def main(world: World) -> None:
+        nodes = [
+            Node(world, number, functools.partial(bgp, **settings), 2)
+            for number, settings in enumerate((one, other), 1)
+        ]
+        await asyncio.sleep(300)
+        assert [len(node.nets) for node in nodes] == [2 if peers else 1] * 2
+
+    simulate(main)

@@ -70,10 +70,7 @@ def route_reflector(rng: Random, _: Survey) -> Customization:
 
 
 def explicit_peers(rng: Random, survey: Survey) -> Customization:
-    """Replace the mesh by a BGPPeer for each pair of nodes, in another AS.
-
-    They have no password, because virtual time does not emulate any.
-    """
+    """Replace the mesh by a BGPPeer for each pair of nodes, in another AS."""
     as_number = 64600
     peers = []
     for own, other in itertools.combinations(NODES, 2):
