@@ -104,12 +104,16 @@ class ConfiguredSite:
         secure = {each.port for each in site.config.secure}
         self.secure = [each for each in self.addresses if each[1] in secure]
 
+    def default_server(self, address: tuple[str, int]) -> Server:
+        """Return the server for a client that sends no name."""
+        return self._site.server_for(address, "")[0]
+
     def certificate(self, address: tuple[str, int], name: str) -> ssl.SSLContext | None:
         """The TLS context for a client that asks for a name at an address."""
         server, _ = self._site.server_for(address, name)
         found = self._certificates.get(server)
         if found is None:
-            found = self._certificates.get(self._site.server_for(address, "")[0])
+            found = self._certificates.get(self.default_server(address))
         return found
 
     # -- requests ------------------------------------------------------------------------------

@@ -71,6 +71,7 @@ class Master:
         "_serves_name",
         "_service",
         "_site",
+        "_tls",
         "_version",
         "ctx",
     )
@@ -101,6 +102,8 @@ class Master:
         self._extra = extra
         self._is_graceful = numbers_of(version) >= SIGQUIT_SINCE
         self._site: DefaultSite | ConfiguredSite = DefaultSite(ctx, version)
+        # A listening socket keeps its context through a reload.
+        self._tls: dict[tuple[str, int], ssl.SSLContext] = {}
         self._clients = ClientConnections(self._serve)
         self._service = HttpService(
             ctx.network, self._handle, self._error_page, protocol=self._clients.accept
@@ -133,7 +136,7 @@ class Master:
             if found is None:
                 return False
             site, addresses, ipv6_only = found, found.addresses, found.ipv6_only
-            tls = {each: self._tls_at(each) for each in found.secure}
+            tls = {each: self._tls.get(each) or self._tls_at(each) for each in found.secure}
             paths = found.runtime_paths
         is_starting = self.running.get(ctx.files) is not self
         if is_starting and (problem := startup_error(ctx.files, paths)):
@@ -146,7 +149,12 @@ class Master:
             what = f"bind() to {error.filename} failed ({linux.errno_of(error)}: {reason})"
             self._emergency(what)
             return False
-        self._site = site
+        self._site, self._tls = site, tls
+        if tls and not isinstance(site, DefaultSite):
+            from podwire.emulator.userland.nginx.secure import allow_protocols
+
+            for address, context in tls.items():
+                allow_protocols(context, site.default_server(address))
         configured = 0 if isinstance(site, DefaultSite) else site.max_line_bytes
         self._service.limit_lines(configured or MAX_LINE_BYTES)
         return True

@@ -73,6 +73,17 @@ def server_name_of(connection: ssl.SSLObject) -> str:
     return _server_names.get(connection, "")
 
 
+def allow_protocols(context: ssl.SSLContext, server: Server) -> None:
+    """Apply the ``ssl_protocols`` of an address's default server, as nginx does before SNI.
+
+    The image's OpenSSL accepts no version before TLS 1.2, so with only those no handshake succeeds.
+    """
+    names = {name.lower() for each in server.all("ssl_protocols") for name in each.args}
+    old, new = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
+    context.minimum_version = old if not names or "tlsv1.2" in names else new
+    context.maximum_version = new if not names or "tlsv1.3" in names else old
+
+
 def choosing_context(choose: Choose) -> ssl.SSLContext:
     """A context that takes the certificate of another one, by the name a client asks for.
 

@@ -30,6 +30,7 @@ _CONTEXTS: Final = {
 # How a directive is treated, contexts, number of arguments, names.  ``used`` has its effect;
 # ``quiet`` has none that an emulated server could show; ``warn`` is left out with a warning, as
 # answers stay the same without it; ``refuse`` would mislead if it were left out.
+# ``limit`` restricts traffic, and is rejected unless it is 0.
 # A name with ``{`` opens a block, one with ``?`` takes only ``on`` and ``off``.
 _TABLE: Final = """
 used   S,L       0-1 stub_status
@@ -117,17 +118,19 @@ quiet  H,S,L     1+  proxy_ssl_protocols
 warn   H         2+  proxy_cache_path
 warn   H,S,L     1+  proxy_cache_valid proxy_cache_bypass proxy_no_cache proxy_cache_use_stale
 warn   H,S,L     1+  proxy_cache_methods
-warn   H,S,L,l   1   limit_rate limit_rate_after
-warn   H,S,L     2   limit_conn
+limit  H,S,L,l   1   limit_rate
+limit  H,S,L     1   proxy_limit_rate
+warn   H,S,L,l   1   limit_rate_after
+limit  H,S,L     2   limit_conn
 warn   H,S,L     1   limit_conn_status limit_req_log_level limit_req_status proxy_cache
 warn   H,S,L     1   proxy_cache_background_update? proxy_cache_key proxy_cache_lock?
-warn   H,S,L     1   proxy_cache_min_uses proxy_cache_revalidate? proxy_limit_rate
+warn   H,S,L     1   proxy_cache_min_uses proxy_cache_revalidate?
 warn   H         2   limit_conn_zone
-warn   H,S,L     1-3 limit_req
+limit  H,S,L     1-3 limit_req
 warn   H         3   limit_req_zone
 warn   H,S       1   ssl_ciphers ssl_dhparam ssl_ecdh_curve ssl_prefer_server_ciphers?
 warn   H,S       1   ssl_session_tickets? ssl_session_timeout ssl_stapling? ssl_stapling_verify?
-warn   H,S       1+  ssl_protocols
+used   H,S       1+  ssl_protocols
 warn   H,S       1-2 ssl_session_cache
 refuse U         1+  hash random
 refuse H,S,L     1+  proxy_bind proxy_cookie_path proxy_cookie_domain
@@ -260,6 +263,10 @@ def checker(warn: Callable[[str], None]) -> Callable[[Directive, str, bool], str
                 'it must be "on" or "off"'
             )
         check_arguments(directive)
+        if rule.treatment == "limit" and directive.args != ("0",):
+            raise directive.error(
+                f'"{name}" directive is not emulated: remove it to serve without that limit'
+            )
         if rule.treatment == "warn" and name not in warned:
             warned.add(name)
             warn(str(directive.error(f'"{name}" directive is not emulated, ignored')))

@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
-from podwire.emulator.userland.nginx.core.syntax import ConfigError
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.scope import Scope
@@ -48,11 +47,10 @@ def check_proxy_buffers(scope: Scope, http: Directive) -> None:
 
 
 class Zones:
-    """The shared memory of caches and limits: what is defined, and what is used."""
+    """The shared memory of caches: what is defined, and what is used."""
 
     def __init__(self) -> None:
         self._defined: set[str] = set()
-        self._limits: dict[str, None] = {}
         self._caches: dict[str, None] = {}
 
     def note(self, directive: Directive) -> None:
@@ -60,15 +58,11 @@ class Zones:
         names = [
             value.partition(":")[0]
             for key, _, value in (word.partition("=") for word in directive.args)
-            if key in ("zone", "keys_zone")
+            if key == "keys_zone"
         ]
         match directive.name, directive.args:
-            case (("limit_req_zone" | "limit_conn_zone" | "proxy_cache_path"), _):
+            case "proxy_cache_path", _:
                 self._defined |= set(names)
-            case "limit_req", _:
-                self._limits |= dict.fromkeys(names)
-            case "limit_conn", (name, *_):
-                self._limits[name] = None
             case "proxy_cache", (name,) if name != "off" and "$" not in name:
                 self._caches[name] = None
 
@@ -78,6 +72,3 @@ class Zones:
             if name not in self._defined:
                 end = http._replace(line=http.last_line)
                 raise end.error(f'"proxy_cache" zone "{name}" is unknown')
-        for name in self._limits:
-            if name not in self._defined:
-                raise ConfigError(f'zero size shared memory zone "{name}"')

@@ -165,6 +165,10 @@ class Values:
                     raise directive.error(f'invalid variable name "{args[0]}"')
                 if is_known(name) and name not in ("args", "limit_rate"):
                     raise directive.error(f'the duplicate "{name}" variable')
+                if name == "limit_rate" and args[1] != "0":
+                    raise directive.error(
+                        '"$limit_rate" is not emulated: remove it to serve without that limit'
+                    )
                 self.defined.add(name)
             case "if":
                 self._if(scope, directive)

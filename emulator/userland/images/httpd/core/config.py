@@ -373,6 +373,13 @@ class _Loader:
                         "first argument must be 'add', 'set', 'setifempty', 'append', 'merge', "
                         "'unset', 'echo', 'note', 'edit', or 'edit*'."
                     )
+            case "limitrequestbody" | "limitrequestfields" if args == ("0",):
+                pass  # unlimited
+            case _ if name.startswith("limitrequest"):
+                raise each.error(
+                    f"{each.name}: Podwire's httpd does not emulate this limit; remove it to "
+                    "serve without it"
+                )
             case "keepalive" if not args or args[0].lower() not in ("on", "off"):
                 raise each.error("KeepAlive must be On or Off")
             case "proxypass" if len(args) < 2:

@@ -58,3 +58,10 @@ def test_the_rules_of_an_index_apply_to_its_directory() -> None:
 def test_a_proxy_section_restricts_only_proxied_requests() -> None:
     sections = "ProxyPass /api http://backend/\n<Proxy *>\nDeny from 10\n</Proxy>"
     assert [status_of(path, sections) for path in ("/api/x", "/b/")] == [403, 200]
+
+
+@pytest.mark.parametrize("limit", ["Body", "Fields", "FieldSize", "Line"])
+def test_a_limit_on_requests_is_an_error(limit: str) -> None:
+    assert status_of("/b/", "LimitRequestBody 0") == 200
+    with pytest.raises(ConfigError, match="does not emulate this limit"):
+        status_of("/b/", f"LimitRequest{limit} 100")

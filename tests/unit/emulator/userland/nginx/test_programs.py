@@ -78,14 +78,12 @@ def test_logs_go_to_a_mounted_directory(pod: Pod) -> None:
 
 
 def test_ignored_directives_cause_a_warning(pod: Pod) -> None:
-    text = (
-        "limit_req_zone $remote_addr zone=a:1m rate=1r/s;\nserver { listen 80;\nlimit_req zone=a; }"
-    )
+    text = "limit_req_zone $remote_addr zone=a:1m rate=1r/s;\nserver { listen 80;\nhttp2 on; }"
     pod.run({"/etc/nginx/conf.d/default.conf": text})
     place = "is not emulated, ignored in /etc/nginx/conf.d/default.conf"
     assert pod.err.text.splitlines()[:2] == [
         f'nginx: [warn] "limit_req_zone" directive {place}:1',
-        f'nginx: [warn] "limit_req" directive {place}:3',
+        f'nginx: [warn] "http2" directive {place}:3',
     ]
 
 

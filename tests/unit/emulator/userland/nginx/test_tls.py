@@ -160,3 +160,31 @@ def test_a_key_with_a_password_is_an_error() -> None:
     )
     with pytest.raises(ssl.SSLError):
         tls_context(certificate, encrypted)
+
+
+def test_the_default_server_decides_the_protocols_also_after_a_reload(pod: Pod) -> None:
+    def site(protocols: str) -> str:
+        return SERVERS.replace("server_name a.test;", f"ssl_protocols {protocols};")
+
+    async def version(maximum: ssl.TLSVersion) -> str:
+        context = trusting()
+        context.maximum_version = maximum
+        try:
+            _, writer = await pod.network.open_connection(
+                "127.0.0.1", 443, ssl=context, server_hostname="b.test"
+            )
+        except OSError:
+            return "none"
+        with contextlib.closing(writer):
+            return writer.get_extra_info("ssl_object").version()
+
+    def versions() -> list[str]:
+        clients = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
+        return [pod.loop.run_until_complete(version(each)) for each in clients]
+
+    pod.run({SITE: site("TLSv1.3"), **certificates("a", "b")})
+    assert versions() == ["none", "TLSv1.3"]
+    for protocols, expected in (("TLSv1 TLSv1.2", "TLSv1.2"), ("TLSv1.1", "none")):
+        pod.files.write(SITE, site(protocols).encode())
+        assert pod.loop.run_until_complete(Master.running[pod.files].load())
+        assert versions() == [expected, expected]
