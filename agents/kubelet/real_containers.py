@@ -23,6 +23,7 @@ from podwire.agents.kubelet.core.real_pods import (
     check_not_root,
     cpu_limit,
     groups_of,
+    has_strict_groups,
     host_directory,
     memory_limit,
     runs_as_root,
@@ -188,6 +189,7 @@ class RealContainer(Container):
         self._rights: dict[str, Any] = {
             "user": user_of(self.spec, self._image.user),
             "groups": groups_of(self.spec),
+            "is_strict": has_strict_groups(self.spec),
             "capabilities": capabilities_of(self.spec),
             "has_users": self._image.first_user > 0,
         }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.kubelet.core.real_pods import groups_of
+from podwire.agents.kubelet.core.real_pods import groups_of, has_strict_groups
 from podwire.emulator.userland.shell.permissions import (
     CAPABILITIES,
     DEFAULT_CAPABILITIES,
@@ -21,8 +21,7 @@ if TYPE_CHECKING:
 
 def identity_of(spec: ContainerSpec, user: User) -> Identity:
     """Return the identity of a container that runs as ``user``."""
-    is_strict = spec.security.get("supplementalGroupsPolicy") == "Strict"
-    groups = (user.gid, *(() if is_strict else user.groups), *groups_of(spec))
+    groups = (user.gid, *(() if has_strict_groups(spec) else user.groups), *groups_of(spec))
     # Other users have no effective capabilities, even in a privileged container.
     return Identity(user.uid, groups, frozenset() if user.uid else _capabilities(spec.security))
 

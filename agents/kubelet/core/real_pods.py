@@ -58,6 +58,11 @@ def groups_of(spec: ContainerSpec) -> list[int]:
     return [*(spec.security.get("supplementalGroups") or ()), *([] if more is None else [more])]
 
 
+def has_strict_groups(spec: ContainerSpec) -> bool:
+    """Return whether the user must not get the groups that its image gives it."""
+    return spec.security.get("supplementalGroupsPolicy") == "Strict"
+
+
 def capabilities_of(spec: ContainerSpec) -> list[int]:
     """Return the container's capabilities; raise ContainerConfigError for an unknown one."""
     requested = spec.security.get("capabilities") or {}

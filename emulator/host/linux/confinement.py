@@ -26,12 +26,14 @@ class Rights(NamedTuple):
 
     ``user`` is as in ``USER`` of an image, ``groups`` are more groups of it, ``capabilities`` those
     that its root keeps.  With ``has_users`` the container's files belong to several users.
+    With ``is_strict`` the user loses the groups that /etc/group gives it.
     """
 
     user: str
     groups: Sequence[int]
     capabilities: Sequence[int]
     has_users: bool
+    is_strict: bool = False
 
 
 def confine(rights: Rights) -> User:
@@ -40,6 +42,8 @@ def confine(rights: Rights) -> User:
         found = find_user(rights.user, _read("/etc/passwd"), _read("/etc/group"))
     except ValueError as error:
         raise OSError(errno.EINVAL, str(error)) from None
+    if rights.is_strict:
+        found = found._replace(groups=())
     has_user = rights.has_users and is_known("uid", found.uid) and is_known("gid", found.gid)
     if not has_user and (found.uid, found.gid) != (0, 0):
         # One that is known gets the name that the image or pod wants.

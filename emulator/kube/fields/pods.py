@@ -111,7 +111,9 @@ _NAMESPACES: Final = {
 }
 _SECURITY: Final = {
     **SECURITY,
-    **used_by("agents.kubelet.core.real_pods", "fsGroup supplementalGroups"),
+    **used_by(
+        "agents.kubelet.core.real_pods", "fsGroup supplementalGroups supplementalGroupsPolicy"
+    ),
     "sysctls": Implemented(
         "agents.kubelet.core.sysctls",
         used_by("agents.kubelet.core.sysctls", "name value"),
@@ -119,10 +121,6 @@ _SECURITY: Final = {
     ),
     "fsGroupChangePolicy": Implemented("agents.kubelet.file_permissions"),
     "seLinuxChangePolicy": Harmless("real nodes without SELinux ignore it too"),
-    "supplementalGroupsPolicy": Harmless(
-        "Merge is what real containers do",
-        gap=NotEmulated("a real container keeps the groups of its image", values=("Strict",)),
-    ),
 }
 
 _POD_SPEC: Final = {
