@@ -54,7 +54,8 @@ VARIABLES: Final[Table] = {
     **{f"FLANNELD_{flag.upper().replace('-', '_')}": entry for flag, entry in FLAGS.items()},
 }
 NO_POLICIES: Final = Fixed(
-    "NetworkPolicies are not enforced; for that, create the cluster with networkPolicies: true"
+    "this cluster enforces no NetworkPolicies; create it with network.networkPolicies: true",
+    restricts=True,
 )
 _TRANSPORTS: Final = {"vxlan": "VXLAN", "host-gw": "host-gw routes"}
 

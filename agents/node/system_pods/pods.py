@@ -218,6 +218,7 @@ class SystemPods:
         system = dataclasses.replace(system, namespace=start.pod.namespace)
         self.systems = tuple(system if x.name == system.name else x for x in self.systems)
         try:
+            system.check_containers(each.name for each in start.pod.containers)
             reject_restrictions(system.containers[0].fixed_variables, settings.env)
             if system.name != KUBE_PROXY:
                 self._network.configure_container(settings.argv, settings.env)

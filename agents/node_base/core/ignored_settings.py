@@ -141,10 +141,6 @@ def _of_pod(system: SystemPod, pod: Object, lookup: Lookup) -> Iterator[str]:
             own = [name for name in names if entry_of(system.init_variables, name) is UNKNOWN]
             table = {**system.init_variables, **from_keys, **dict.fromkeys(own, ACCEPTED)}
             yield from ignored_variables(container, table, lookup)
-    for container in pod["containers"]:
-        if container["name"] in system.idle:
-            entry = system.idle[container["name"]]
-            yield from ignored(entry, True, f"the container {container['name']}")
 
 
 def _of_config_map(

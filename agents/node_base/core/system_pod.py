@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.flags import split_flag
 
 if TYPE_CHECKING:
@@ -80,8 +81,9 @@ class SystemPod:
 
     The other fields describe settings without effect: the variables of those init containers, the
     ConfigMap's other keys, the fields within a key (``key_checks`` describe them), and the optional
-    containers of upstream's manifests, which stay ``idle``.  ``companions`` are the containers in
-    the manifests' other pods whose work the cluster does itself, with their variables.
+    containers of upstream's manifests, which stay ``idle``; the pod fails with one that
+    ``restricts``.  ``companions`` are the containers in the manifests' other pods whose work the
+    cluster does itself, with their variables.
     """
 
     name: str
@@ -109,6 +111,14 @@ class SystemPod:
         owners = ((each["kind"], each["name"]) for each in meta.get("ownerReferences") or ())
         is_here = meta["namespace"] in (self.namespace, *self.namespaces)
         return is_here and ("DaemonSet", self.name) in owners
+
+    def check_containers(self, names: Iterable[str]) -> None:
+        """Raise UsageError for a container whose restriction the cluster does not enforce."""
+        for name in names:
+            if (entry := self.idle.get(name)) is not None and entry.restricts:
+                raise UsageError(
+                    f"cannot run the container {name}: {entry.instead}, or remove the container"
+                )
 
     def restart(self) -> list[str]:
         """Return the command that makes all its pods read their settings again."""

@@ -59,12 +59,11 @@ async def test_a_note_is_given_once_and_lasts_as_long_as_its_setting(
     corefile = "kube-system", "coredns", "Corefile"
     await replace(cluster, *network, '"vxlan"', '"ipip"')
     await replace(cluster, *corefile, "cache 30 {", "bufsize 512\ncache 30 {\nserve_stale")
-    await edit_pods(cluster, *FLANNEL, containers=[POLICIES])
+    await edit_pods(cluster, *FLANNEL, priorityClassName=None)
     found = await notes(cluster)
-    assert len(found) == 4
+    assert len(found) == 3
     for text in (
         "Backend.Type: ipip in net-conf.json (traffic uses unencrypted VXLAN)",
-        "kube-network-policies (NetworkPolicies are not enforced",
         "the plugin bufsize in the Corefile",
         "serve_stale of cache in the Corefile (expired entries are never served)",
     ):
@@ -72,6 +71,19 @@ async def test_a_note_is_given_once_and_lasts_as_long_as_its_setting(
 
     await replace(cluster, *network, '"ipip"', '"vxlan"')
     await replace(cluster, *corefile, "bufsize 512\ncache 30 {\nserve_stale", "cache 30 {")
+    await edit_pods(cluster, *FLANNEL, priorityClassName="system-node-critical")
+    assert await notes(cluster) == []
+
+
+@cluster_of({"type": "flannel", "networkPolicies": False}, nodes=1, dns=False)
+async def test_the_policy_container_stops_flannel_in_a_cluster_without_policies(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await edit_pods(cluster, *FLANNEL, containers=[POLICIES])
+    await asyncio.sleep(150)
+    causes = " ".join(each.cause for each in await cluster.diagnose())
+    assert "create it with network.networkPolicies: true, or remove the container" in causes
     await edit_pods(cluster, *FLANNEL, containers=[{"name": POLICIES["name"], "$patch": "delete"}])
     assert await notes(cluster) == []
 
