@@ -31,6 +31,11 @@ async def test_a_nic_that_goes_down_removes_the_default_route(podwire_cluster: C
     finding = (await cluster.diagnose())[0]
     assert finding.problem == "node-0 has no default route"
     address = (await cluster.get("pod/w1"))["status"]["podIP"]
+    # As on Linux, a stale entry for the gateway carries packets until its probes have failed.
+    async with asyncio.timeout(15):
+        while "lladdr" in await sh(cluster, "client", "ip neigh show 169.254.1.1"):
+            await cluster.trace("client", f"{address}:80")
+            await asyncio.sleep(1)
     for target in (f"{address}:80", "web:80"):
         cause = (await cluster.trace("client", target)).cause
         assert all(map(cause.count, (finding.problem, "169.254.1.1"))), cause
