@@ -240,6 +240,29 @@ def test_a_removed_machine_stops_and_cannot_resume(cluster: Cluster) -> None:
     assert "removed" in resumed.err
 
 
+def test_a_removed_machine_joins_again_with_its_old_disk(cluster: Cluster) -> None:
+    """As a pod of the chart does, whose claim has outlived a shrink."""
+    a, c = cluster.a, cluster.c
+    c.podwire("down", check=False)
+    for _ in range(2):
+        member = cluster.start(c, "machines", "join", a.ip, "--nodes", "1")
+        cluster.until_healthy(c, member)
+        a.kubectl("wait", "--for=condition=Ready", "node", "-l", "podwire.dev/machine=c")
+        member.terminate()
+        a.podwire("machines", "remove", "--force", "c")
+        assert (c.disk / "podwire").exists()
+
+
 def test_down_on_the_first_machine_stops_all_machines(cluster: Cluster) -> None:
     cluster.a.podwire("down")
     wait_for("b has no files", lambda: not (cluster.b.disk / "podwire").exists())
+
+
+def test_a_machine_with_the_disk_of_an_old_cluster_joins_the_new_one(cluster: Cluster) -> None:
+    """As a pod of the chart does, if only the first machine's claim was deleted."""
+    a, c = cluster.a, cluster.c
+    cluster.until_healthy(a, cluster.up())
+    member = cluster.start(c, "machines", "join", a.ip, "--nodes", "1")
+    cluster.until_healthy(c, member)
+    assert "part of the old one was renamed" in member.output.read_text()
+    a.podwire("down")
