@@ -25,6 +25,9 @@ def test_a_session_takes_one_connection_and_no_redundant_message() -> None:
     with counting(events.append):
         counts = podwire.run(main, time="virtual", seed=1)
     per_session = {what: counts[what] / math.comb(NODES, 2) for what in SESSION_MINIMUM}
-    # With latency, the OPENs cross, so each end writes its OPEN, KEEPALIVE and UPDATEs separately.
-    assert per_session == SESSION_MINIMUM | {"socket writes": 6}
+    # With latency, a node's connections complete together.  It reads the first peer's OPEN before
+    # it writes, but sends the other peers its OPEN and KEEPALIVE separately.  One node never dials.
+    separate = 1 - (NODES - 1) / math.comb(NODES, 2)
+    writes = SESSION_MINIMUM["socket writes"] + separate
+    assert per_session == SESSION_MINIMUM | {"socket writes": writes}
     assert counts["reads of the routing table"] <= 2 * NODES
