@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.diagnosis.core.probes.choices import (
     further_probes,
+    has_untried_alternative,
     is_failure_certain,
     links_of,
     one_sided,
@@ -43,6 +44,8 @@ MAX_PROBES: Final = 1536
 # The same for connections that the application sees, and those that measure a failure's share.
 MAX_CONNECTION_ROUNDS: Final = 32
 SHARE_CONNECTIONS: Final = 8
+# The sample grows to this size before it shows that all connections fail despite an untried choice.
+MAX_SHARE_CONNECTIONS: Final = 24
 DNS_PORT: Final = 53
 
 
@@ -136,6 +139,12 @@ class Phase:
         if any(map(has_failed, connections)) and len(self.log.links) > 1:
             sample = repeated(connects, SHARE_CONNECTIONS)
             connections += await asyncio.gather(*map(use, sample))
+            while (
+                len(connections) < MAX_SHARE_CONNECTIONS
+                and all(map(has_failed, connections))
+                and has_untried_alternative(joined(connections), self.log.links)
+            ):
+                connections += await asyncio.gather(*map(use, sample))
         failing = list(filter(has_failed, connections))
         self.log.shares.append(len(failing) / len(connections))
         # A later entry replaces an earlier one: the last failed connection wins, or the first.

@@ -16,6 +16,7 @@ from podwire.diagnosis.core.probes.choices import (
     Summary,
     choices_of,
     further_probes,
+    has_untried_alternative,
     is_failure_certain,
     links_of,
     one_sided,
@@ -173,6 +174,14 @@ def test_after_a_failure_untried_endpoints_are_sought_but_untried_next_hops_are_
     assert further_probes([left, right], 5, is_decided=False) == 0
     assert further_probes([left], 1, is_decided=True) == 0
     assert further_probes([left, passed(A)], 2, is_decided=True) == MIN_ROUND
+
+
+def test_only_a_chooser_that_the_probes_met_has_an_untried_alternative() -> None:
+    left, right = (passed(CLUSTER_IP, hop("tor", via)) for via in ("left", "right"))
+    known = set(links_of([left, right]))
+    assert has_untried_alternative([left], known)
+    assert not has_untried_alternative([left, right], known)
+    assert not has_untried_alternative([passed(CLUSTER_IP)], known)
 
 
 def test_a_summary_has_a_working_and_a_failing_probe_of_each_endpoint() -> None:

@@ -106,6 +106,13 @@ def links_of(probes: Iterable[Probed]) -> Iterator[tuple[str, str]]:
             yield choice.chooser, choice.chosen
 
 
+def has_untried_alternative(probes: Iterable[Probed], known: Iterable[tuple[str, str]]) -> bool:
+    """Return whether the probes met a chooser, but not all of its ``known`` links."""
+    met = set(links_of(probes))
+    choosers = {chooser for chooser, _ in met}
+    return any(chooser in choosers for chooser, _ in set(known) - met)
+
+
 def one_sided(probes: Sequence[Probed]) -> Iterator[tuple[str, str]]:
     """Yield each machine that can see only one direction of a connection, with that direction.
 
