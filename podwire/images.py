@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.userland.shell.permissions import Permissions
+from podwire.emulator.userland.permissions import Permissions
 from podwire.exports import lazy
 
 if TYPE_CHECKING:

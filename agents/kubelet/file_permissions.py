@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.core.identity import identity_of, token_permissions
 from podwire.agents.kubelet.core.real_pods import user_of
 from podwire.emulator.host.linux.core.users import User, find_user
+from podwire.emulator.userland.permissions import Permissions, directory
 from podwire.emulator.userland.shell.files import normalize
-from podwire.emulator.userland.shell.permissions import Permissions, directory
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.core.volumes import VolumeFiles
+    from podwire.emulator.userland.permissions import Identity
     from podwire.emulator.userland.shell.files import MemoryFiles
-    from podwire.emulator.userland.shell.permissions import Identity
     from podwire.emulator.userland.workloads.image import Image
 
 # For an image whose user is not in its /etc/passwd.

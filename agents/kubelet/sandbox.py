@@ -6,11 +6,11 @@ import copy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.agents.kubelet.core.bandwidth import rates_of
 from podwire.agents.kubelet.core.hostnames import host_names, kernel_hostname
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.disk_errors import message_on_machine
+from podwire.emulator.kube.client.bandwidth import rates_of
 from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.baseline import baseline_of

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.cni.errors import CniError
 from podwire.agents.networkpolicy.core.policies import Pod, Rules, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
@@ -73,7 +72,7 @@ class PolicyKeeper:
         self._is_known.set()
 
     async def until_known(self, pod: Mapping[str, Any]) -> None:
-        """Wait for the first list of policies; raise CniError after KNOWN_S.
+        """Wait for the first list of policies; raise PodwireError after KNOWN_S.
 
         If a fault has stopped this program, the pod starts without policies instead.
         """
@@ -81,7 +80,9 @@ class PolicyKeeper:
             return
         program = self._layout.program
         if self._env.gate.is_healthy:
-            raise CniError(f"{program} has not yet read the NetworkPolicies from the API server")
+            raise PodwireError(
+                f"{program} has not yet read the NetworkPolicies from the API server"
+            )
         self._env.log.warning("%s: %s starts before the policies are synced", program, key_of(pod))
 
     def protect(self, pod: Mapping[str, Any], *ips: str) -> None:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core import causes
-from podwire.diagnosis.core.diffs.data_loss import without_data_loss
+from podwire.diagnosis.core.commands.data_loss import without_data_loss
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.diagnosis.core.model.finding import FindingKind, removal_of, removing
 from podwire.diagnosis.core.routing.relevance import is_harmless_difference

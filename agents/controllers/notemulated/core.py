@@ -9,15 +9,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
-from podwire.agents.kubelet.core import bandwidth
-from podwire.agents.kubeproxy.core.model import SOURCE_RANGES
 from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client import bandwidth
 from podwire.emulator.kube.client.addon_kinds import (
     NOT_ENFORCED,
     OPERATOR_GROUP,
     is_unenforced_policy,
 )
-from podwire.emulator.kube.client.meta import controller_of, object_reference, uid_of
+from podwire.emulator.kube.client.meta import SOURCE_RANGES, controller_of, object_reference, uid_of
 from podwire.emulator.kube.fields.entries import REASON
 from podwire.emulator.kube.fields.gaps import find_gaps
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.real_pods import groups_of, has_strict_groups
-from podwire.emulator.userland.shell.permissions import (
+from podwire.emulator.userland.permissions import (
     CAPABILITIES,
     DEFAULT_CAPABILITIES,
     Identity,

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.permissions import ROOT
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.options import Syntax
-from podwire.emulator.userland.shell.permissions import ROOT
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:

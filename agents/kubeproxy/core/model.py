@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.values import value_class
+from podwire.emulator.kube.client.meta import SOURCE_RANGES
 from podwire.emulator.net.addr import (
     address_or_none,
     format_ip,
@@ -34,8 +35,6 @@ _PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 _HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 _SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 # The predecessor of externalTrafficPolicy; only kube-proxy 1.5 reads it.
-# Cloud providers enforce it if the field is empty; here, only kube-proxy can.
-SOURCE_RANGES: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _ONLY_LOCAL: Final = "service.beta.kubernetes.io/external-traffic"
 # As the endpointslice controller writes them.
 _READY: Final = {"ready": True, "serving": True, "terminating": False}

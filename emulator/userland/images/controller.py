@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
-from podwire.emulator.userland.shell.permissions import directory
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import (
     ETC_FILES,

@@ -11,7 +11,7 @@ from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, USERS
 from podwire.emulator.userland.nginx.pages import LATEST, page_time, sorry_page, welcome_page
 from podwire.emulator.userland.nginx.programs import COMMAND, ENTRYPOINT, container_program
 from podwire.emulator.userland.nginx.runtime_files import CACHE
-from podwire.emulator.userland.shell.permissions import directory
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DISTRIBUTIONS,
     ETC_FILES,

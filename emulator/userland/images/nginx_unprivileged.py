@@ -7,7 +7,7 @@ from typing import Final
 
 from podwire.emulator.userland.images import nginx
 from podwire.emulator.userland.nginx.image_files import UNPRIVILEGED_CONFIG
-from podwire.emulator.userland.shell.permissions import Permissions, directory
+from podwire.emulator.userland.permissions import Permissions, directory
 
 _MAIN: Final = "/etc/nginx/nginx.conf"
 _SITE: Final = "/etc/nginx/conf.d/default.conf"

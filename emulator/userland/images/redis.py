@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.redis.programs import commands, full_version, server_program
-from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DISTRIBUTIONS,
     ETC_FILES,

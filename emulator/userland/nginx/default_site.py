@@ -18,7 +18,7 @@ from podwire.emulator.userland.nginx.core.request_head import BAD_HOST
 from podwire.emulator.userland.nginx.core.response import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 from podwire.emulator.userland.nginx.runtime_files import as_worker
-from podwire.emulator.userland.shell.permissions import READ
+from podwire.emulator.userland.permissions import READ
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.web_site import log_time, path_of, type_of
 

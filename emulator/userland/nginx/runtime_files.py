@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.host.linux.core.users import find_user
+from podwire.emulator.userland.permissions import EXECUTE, WRITE, Identity
 from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.files import MemoryFiles
-from podwire.emulator.userland.shell.permissions import EXECUTE, WRITE, Identity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

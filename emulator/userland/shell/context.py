@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.eras import MODERN
+from podwire.emulator.userland.permissions import DEFAULT_UMASK
 from podwire.emulator.userland.program_io import ByteSink
 from podwire.emulator.userland.program_io import Files as ProgramFiles
-from podwire.emulator.userland.shell.permissions import DEFAULT_UMASK
 from podwire.emulator.userland.shell.processes import Processes
 
 if TYPE_CHECKING:

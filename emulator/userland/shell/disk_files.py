@@ -10,8 +10,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
-from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, normalize
-from podwire.emulator.userland.shell.permissions import (
+from podwire.emulator.userland.permissions import (
     DEFAULT_UMASK,
     EXECUTE,
     ROOT,
@@ -20,6 +19,7 @@ from podwire.emulator.userland.shell.permissions import (
     directory,
     executable_if_script,
 )
+from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, normalize
 from podwire.emulator.userland.shell.stored_permissions import FILE_NAME, StoredPermissions
 
 if TYPE_CHECKING:

@@ -13,8 +13,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.emulator.base import linux
-from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
-from podwire.emulator.userland.shell.permissions import (
+from podwire.emulator.userland.permissions import (
     DEFAULT_UMASK,
     EXECUTE,
     READ,
@@ -25,6 +24,7 @@ from podwire.emulator.userland.shell.permissions import (
     after_chown,
     executable_if_script,
 )
+from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, MutableMapping

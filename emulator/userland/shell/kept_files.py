@@ -6,11 +6,11 @@ import contextlib
 import stat
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.permissions import directory as directory_permissions
 from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
-from podwire.emulator.userland.shell.permissions import directory as directory_permissions
 from podwire.emulator.userland.shell.stored_permissions import StoredPermissions
 from podwire.emulator.userland.shell.volume_disk import VolumeDisk
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.permissions import DEFAULT_UMASK, WRITE
 from podwire.emulator.userland.shell.files import MemoryFiles, normalize
-from podwire.emulator.userland.shell.permissions import DEFAULT_UMASK, WRITE
 from podwire.emulator.userland.shell.proc_sys import ProcSys, sysctl_name
 
 if TYPE_CHECKING:

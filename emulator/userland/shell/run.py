@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner, is_in_probe
 from podwire.emulator.base.waits import run_until_set
+from podwire.emulator.userland.permissions import EXECUTE, READ
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
 from podwire.emulator.userland.shell.options import OptionError
-from podwire.emulator.userland.shell.permissions import EXECUTE, READ
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -13,7 +13,7 @@ from collections.abc import MutableMapping
 from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
-from podwire.emulator.userland.shell.permissions import Permissions
+from podwire.emulator.userland.permissions import Permissions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

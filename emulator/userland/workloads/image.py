@@ -12,8 +12,8 @@ from podwire.emulator.host.oci.core.references import Reference
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
+    from podwire.emulator.userland.permissions import Permissions
     from podwire.emulator.userland.shell.context import Command
-    from podwire.emulator.userland.shell.permissions import Permissions
     from podwire.emulator.userland.workloads.context import Program
 
 # Present and former registries of the Kubernetes project's images.

@@ -7,7 +7,7 @@ import contextlib
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.diffs.command_lines import PROGRAMS
+from podwire.diagnosis.core.commands.command_lines import PROGRAMS
 from podwire.diagnosis.core.diffs.layout import remedy_lines
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.phrases import without_middle

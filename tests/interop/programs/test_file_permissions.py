@@ -21,8 +21,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from podwire.emulator.userland.permissions import ROOT, Identity
 from podwire.emulator.userland.shell.files import MemoryFiles
-from podwire.emulator.userland.shell.permissions import ROOT, Identity
 from podwire.emulator.userland.shell.run import run_command
 from tests.support.programs.shells import place
 

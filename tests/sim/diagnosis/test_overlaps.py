@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.diagnosis.core.diffs.command_lines import split_remedy
+from podwire.diagnosis.core.commands.command_lines import split_remedy
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_tried_remedies import ROUTING, VPN, address_of, states
 from tests.support.cluster.diagnosis import set_scene, sh

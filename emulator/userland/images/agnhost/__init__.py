@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.images.agnhost.program import COMMAND, UPLOADS, agnhost
-from podwire.emulator.userland.shell.permissions import directory
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image
 
 IMAGE: Final = Image(

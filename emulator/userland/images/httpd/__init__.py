@@ -9,7 +9,7 @@ from typing import Final
 from podwire.emulator.userland.images.httpd.core.config import ROOT
 from podwire.emulator.userland.images.httpd.core.pages import NEW_PAGES, index_page
 from podwire.emulator.userland.images.httpd.program import CONFIG, program
-from podwire.emulator.userland.shell.permissions import directory
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.workloads.image import (
     DEFAULT_ENV,
     DISTRIBUTIONS,

@@ -24,6 +24,7 @@ from podwire.emulator.userland.images.httpd.core.site import (
     SiteResponse,
 )
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError
+from podwire.emulator.userland.permissions import EXECUTE, WRITE
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
     EmptyReplyError,
@@ -31,7 +32,6 @@ from podwire.emulator.userland.shell.http import (
     ShortBodyError,
 )
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
-from podwire.emulator.userland.shell.permissions import EXECUTE, WRITE
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, body_of, peer_of
 from podwire.emulator.userland.workloads.web_site import MONTHS, PART_BYTES, log_time
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.shell.context import Command
-from podwire.emulator.userland.shell.permissions import directory
 from podwire.emulator.userland.shell.run import path_of, run_command
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, File, Image
 

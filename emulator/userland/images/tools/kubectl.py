@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.userland.shell.permissions import directory
+from podwire.emulator.userland.permissions import directory
 from podwire.emulator.userland.workloads.image import ETC_FILES, KUBERNETES_REGISTRIES, Image
 
 IMAGE: Final = Image(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.response import FilePart
 from podwire.emulator.userland.nginx.core.uri import escaped
-from podwire.emulator.userland.shell.permissions import READ
+from podwire.emulator.userland.permissions import READ
 from podwire.emulator.userland.workloads.web_site import MONTHS
 
 if TYPE_CHECKING:

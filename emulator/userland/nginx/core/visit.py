@@ -26,7 +26,7 @@ from podwire.emulator.userland.nginx.core.template import template
 from podwire.emulator.userland.nginx.core.uri import escaped, split_target
 from podwire.emulator.userland.nginx.core.variables import value_of
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
-from podwire.emulator.userland.shell.permissions import EXECUTE, READ
+from podwire.emulator.userland.permissions import EXECUTE, READ
 
 if TYPE_CHECKING:
     import re

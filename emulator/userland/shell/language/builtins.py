@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.permissions import EXECUTE
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 from podwire.emulator.userland.shell.language.arguments import getopts, read
 from podwire.emulator.userland.shell.language.interactive import (
@@ -32,7 +33,6 @@ from podwire.emulator.userland.shell.language.state import (
 )
 from podwire.emulator.userland.shell.mode_changes import changed, symbolic
 from podwire.emulator.userland.shell.options import Syntax
-from podwire.emulator.userland.shell.permissions import EXECUTE
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, path_of
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.permissions import WRITE
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.input import FileReader
 from podwire.emulator.userland.shell.language.errors import report_redirection
 from podwire.emulator.userland.shell.language.tree import HereDocument
-from podwire.emulator.userland.shell.permissions import WRITE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.apps.reach.blueprint.address_plan import cluster_ip
 from podwire.apps.reach.inputs.model import group_of
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of, namespace_of
-from podwire.emulator.kube.client.meta import annotations_of, key_of, labels_of
+from podwire.emulator.kube.client.meta import SOURCE_RANGES, annotations_of, key_of, labels_of
 from podwire.emulator.net.addr import address_or_none, format_ip
 
 if TYPE_CHECKING:
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 Identity = tuple[str, str, str, str]
 
 POD_SECURITY: Final = "pod-security.kubernetes.io/enforce"
-_SOURCE_RANGES: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _TOPOLOGY: Final = (
     "service.kubernetes.io/topology-mode",
     "service.kubernetes.io/topology-aware-hints",
@@ -117,7 +116,7 @@ def copy_service(given: Object) -> Object:
         spec["clusterIP"] = "None"
 
     # Load balancers obey this annotation in place of the field, but kube-proxy does not read it.
-    annotated = annotations_of(given).get(_SOURCE_RANGES, "").strip()
+    annotated = annotations_of(given).get(SOURCE_RANGES, "").strip()
     if annotated and not spec.get("loadBalancerSourceRanges"):
         spec["loadBalancerSourceRanges"] = [cidr.strip() for cidr in annotated.split(",")]
 

@@ -3,7 +3,6 @@
 The diff is derived from the printed command itself, so it works for the remedies of all explainers
 and daemons, and cannot disagree with what users paste:
 
-- ``command_lines`` finds the commands at the end of a remedy, and splits them into words.
 - ``writes`` applies them to the objects of the evidence, without I/O.
 - ``rendering`` turns two versions of an object into a few lines.
 - ``creations`` adds the deleted objects that a created one needs.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.diagnosis.core.diffs.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
 from podwire.diagnosis.core.diffs.writes import manifests_of
 from podwire.diagnosis.core.journal.undoing import application
 from podwire.emulator.kube.changes.prerequisites import namespace_key, prerequisites, restorable

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from podwire.diagnosis.core.diffs.command_lines import split_remedy
+from podwire.diagnosis.core.commands.command_lines import split_remedy
 from podwire.diagnosis.core.model.finding import OPENS
 
 if TYPE_CHECKING:

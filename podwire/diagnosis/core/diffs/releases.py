@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.diagnosis.core.diffs.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
 from podwire.diagnosis.core.diffs.writes import targets_of
 from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.services.pods import TRANSIENT

@@ -6,8 +6,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.diffs.command_lines import pipelines_of, split_remedy
-from podwire.diagnosis.core.diffs.data_loss import without_data_loss
+from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.data_loss import without_data_loss
 from podwire.diagnosis.core.model.finding import removal_of, removing
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.views.helm import release_of
@@ -29,7 +29,7 @@ def with_full_remedy(finding: Finding, evidence: Evidence) -> Finding:
     """Return a finding with the Helm release and the diff of its remedy; most have neither.
 
     A remedy that deletes something loses its command unless it has passed a trial, or deletes a
-    rule that was seen to drop a packet.  For the deletion of data, see ``data_loss.py``.
+    rule that was seen to drop a packet.  For the deletion of data, see ``commands/data_loss.py``.
     """
     removal = removal_of(finding)
     if removal and not removal.is_of_drop:

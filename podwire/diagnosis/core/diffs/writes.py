@@ -6,7 +6,7 @@ import json
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.diagnosis.core.diffs.kubectl_calls import Call, parse_call, printed_objects
+from podwire.diagnosis.core.commands.kubectl_calls import Call, parse_call, printed_objects
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.patch import jsonpatches, mergepatch, strategic
 from podwire.emulator.kube.changes.records import settings_of
@@ -15,7 +15,7 @@ from podwire.emulator.kube.counterfactuals import named
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.diagnosis.core.diffs.command_lines import Pipeline
+    from podwire.diagnosis.core.commands.command_lines import Pipeline
     from podwire.diagnosis.core.model.evidence import Evidence, Object
 
 _EDITING_VERBS: Final = ("patch", "delete", "label", "annotate", "scale", "edit", "set", "rollout")

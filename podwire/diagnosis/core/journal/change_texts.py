@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.diffs.data_loss import describe_losses, losses_of
+from podwire.diagnosis.core.commands.data_loss import describe_losses, losses_of
 from podwire.diagnosis.core.journal.machine_changes import undo_line
 from podwire.diagnosis.core.journal.undoing import application, command_line
 from podwire.diagnosis.core.model.change import Change

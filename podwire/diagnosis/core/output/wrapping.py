@@ -10,7 +10,7 @@ import re
 import textwrap
 from typing import Final
 
-from podwire.diagnosis.core.diffs.command_lines import split_remedy
+from podwire.diagnosis.core.commands.command_lines import split_remedy
 
 _LABEL: Final = re.compile(
     r"""

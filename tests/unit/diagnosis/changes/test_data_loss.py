@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from podwire.diagnosis.core.diffs.data_loss import losses_of
+from podwire.diagnosis.core.commands.data_loss import losses_of
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject

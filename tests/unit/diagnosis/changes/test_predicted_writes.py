@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.diagnosis.core.diffs.command_lines import pipelines_of
+from podwire.diagnosis.core.commands.command_lines import pipelines_of
 from podwire.diagnosis.core.diffs.releases import with_release
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.diagnosis.core.diffs.rendering import diff_of

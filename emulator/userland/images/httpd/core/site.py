@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import without_port
 from podwire.emulator.userland.images.httpd.core.access import is_granted
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
-from podwire.emulator.userland.shell.permissions import READ
+from podwire.emulator.userland.permissions import READ
 from podwire.emulator.userland.workloads.web_site import byte_range, path_of, type_of
 
 if TYPE_CHECKING:

@@ -6,11 +6,11 @@ import re
 from datetime import UTC, datetime
 from typing import Final
 
+from podwire.emulator.userland.permissions import WRITE
 from podwire.emulator.userland.shell.commands.files.common import for_each_file
 from podwire.emulator.userland.shell.commands.system.date import parse_date
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Syntax
-from podwire.emulator.userland.shell.permissions import WRITE
 
 # Files have only a modification time, and there are no links (-h).
 _SYNTAX: Final = Syntax(

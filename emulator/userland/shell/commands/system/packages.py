@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.permissions import WRITE
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
-from podwire.emulator.userland.shell.permissions import WRITE
 
 # The commands of packages, by their names in Debian, Alpine and CentOS.
 _PACKAGES: Final = {

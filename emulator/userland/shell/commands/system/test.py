@@ -7,8 +7,8 @@ import re
 import stat
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.permissions import EXECUTE, READ, WRITE
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.permissions import EXECUTE, READ, WRITE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.userland.permissions import EXECUTE, Identity
 from podwire.emulator.userland.shell import stored_permissions
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.shell.host_files import HostFiles
 from podwire.emulator.userland.shell.kept_files import KeptFiles
-from podwire.emulator.userland.shell.permissions import EXECUTE, Identity
 
 if TYPE_CHECKING:
     from pathlib import Path

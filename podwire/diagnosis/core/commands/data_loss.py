@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.diagnosis.core.diffs.command_lines import pipelines_of, split_remedy
-from podwire.diagnosis.core.diffs.kubectl_calls import parse_call, printed_objects
+from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.kubectl_calls import parse_call, printed_objects
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.views.claim_owners import CLAIM, claims_by_owner
@@ -23,8 +23,8 @@ from podwire.emulator.kube.client.meta import labels_of
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.diagnosis.core.diffs.command_lines import Pipeline
-    from podwire.diagnosis.core.diffs.kubectl_calls import Call
+    from podwire.diagnosis.core.commands.command_lines import Pipeline
+    from podwire.diagnosis.core.commands.kubectl_calls import Call
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding
 
