@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,6 +14,7 @@ from tests.support.cluster.diagnosis import sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 pytestmark = pytest.mark.slow
 
@@ -95,12 +97,20 @@ async def test_links_that_no_injected_fault_breaks(podwire_cluster: Cluster) -> 
     assert await cluster.diagnose() == []
 
 
+def has_no_path_to_node_1(node: str, evidence: Evidence) -> bool:
+    state = evidence.nodes[node]
+    return "node-1" in state["link_problems"] and not state["detours"]
+
+
 @pytest.mark.podwire(time="virtual", nodes=3, network="gossip", dns=False)
 async def test_dropped_probes_are_no_evidence_of_lost_pod_traffic(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await start_ends(cluster, "node-1")
     await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 7946 -j DROP")
     await until_evidence(cluster, lambda found: len(found.nodes["node-1"]["link_problems"]) == 2)
+    # Until both peers have noticed, one of them takes the other for a relay.
+    for peer in ("node-0", "node-2"):
+        await until_evidence(cluster, partial(has_no_path_to_node_1, peer))
     assert (await cluster.trace("client", "web:80")).delivered
     (finding,) = await cluster.diagnose()
     assert finding.effects[0].endswith("none exists, and the pods' packets take the direct path.")
