@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import re
 from typing import Any
 
 import pytest
@@ -148,7 +149,11 @@ async def check_that_speakers_become_quiet(cluster: podwire.Cluster) -> None:
     async with cluster.capture(SECOND) as packets:
         for _ in range(12):
             await asyncio.sleep(4)
-            assert "DELAY" not in (await cluster.exec(SECOND, "ip", "neigh")).stdout
+            # Only the other nodes: the idle connection to etcd does not confirm its neighbor.
+            table = (await cluster.exec(SECOND, "ip", "neigh")).stdout
+            states = re.findall(r"^172\.17\.4\.20\d .* (\w+) *$", table, re.MULTILINE)
+            assert len(states) == 2
+            assert "DELAY" not in states
     # A ping and an ack with each of two peers, every 2.4 s.
     assert sum("61946" in str(each) for each in packets) == pytest.approx(4 * 48 / 2.4, abs=2)
 
