@@ -225,6 +225,25 @@ def test_an_ordinary_test_stays_on_the_shortcut(
     podwire.run(main, time="virtual", seed=1)
 
 
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+@pytest.mark.parametrize("request_words", ["exec web -- hostname", "logs web"])
+async def test_a_kubelets_firewall_stops_kubectl_but_not_the_tests_own_commands(
+    podwire_cluster: Cluster, request_words: str
+) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(WEB)
+    node = (await cluster.wait("pod/web"))["spec"]["nodeName"]
+    rule = ("INPUT", "-p", "tcp", "--dport", "10250", "-j", "DROP")
+    await cluster.exec(node, "iptables", "-I", *rule, check=True)
+    kubectl = asyncio.create_task(cluster.exec(node, "kubectl", *request_words.split()))
+    await asyncio.sleep(10)
+    assert (await cluster.exec("web", "hostname")).stdout == "web\n"
+    assert "start worker" in await cluster.logs("web")
+    assert not kubectl.done()
+    await cluster.exec(node, "iptables", "-D", *rule, check=True)
+    assert (await kubectl).exit_code == 0
+
+
 WEB: Final = """
 {apiVersion: v1, kind: Pod, metadata: {name: web, labels: {app: web}},
  spec: {containers: [{name: web, image: nginx}]}}
