@@ -119,7 +119,8 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
 def test_static_routes(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster, is_routable=False)
-        there, back = await cluster.diagnose()
+        # The first is the one that also breaks DNS, which depends on the node that runs CoreDNS.
+        there, back = sorted(await cluster.diagnose(), key=lambda finding: finding.node)
         assert "r1 has no route to 172.24.1.0/24" in (await cluster.trace("node-0", "node-1")).cause
         await repair(cluster, there)
         cause = (await cluster.trace("node-0", "node-1")).cause

@@ -208,6 +208,9 @@ def _generalized(cause: Finding, attempt: Attempt, evidence: Evidence) -> Findin
         return replace(cause, is_note=True)
     if cause.kind == FindingKind.POLICY_SERVICE_PORT:
         cause = replace(cause, kind=FindingKind.POLICY_PORT)
+    if cause.kind == FindingKind.ROUTING_LOOP and not cause.consequence:
+        # A loop catches requests too, even if this attempt lost its reply there.
+        cause = replace(cause, cause=f"{cause.problem}.")
     cause = _as_obstacle(cause, attempt, evidence)
     return replace(cause, is_note=_is_harmless(cause, attempt, evidence))
 
