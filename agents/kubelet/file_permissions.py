@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.core.identity import identity_of, token_permissions
 from podwire.agents.kubelet.core.real_pods import user_of
 from podwire.emulator.host.linux.core.users import User, find_user
-from podwire.emulator.userland.permissions import Permissions, directory
+from podwire.emulator.userland.permission_checks import are_permissions_checked
+from podwire.emulator.userland.permissions import DEFAULT_CAPABILITIES, Permissions, directory
 from podwire.emulator.userland.shell.files import normalize
 
 if TYPE_CHECKING:
@@ -41,7 +42,10 @@ def _user(spec: ContainerSpec, image: Image) -> User:
 
 def user_in(spec: ContainerSpec, image: Image) -> Identity:
     """Return the identity of a container's programs."""
-    return identity_of(spec, _user(spec, image))
+    identity = identity_of(spec, _user(spec, image))
+    if are_permissions_checked():
+        return identity
+    return identity._replace(capabilities=DEFAULT_CAPABILITIES)
 
 
 def with_home(spec: ContainerSpec, image: Image) -> Mapping[str, str]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.host.linux.core.users import find_user
+from podwire.emulator.userland.permission_checks import are_permissions_checked
 from podwire.emulator.userland.permissions import EXECUTE, WRITE, Identity
 from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.files import MemoryFiles
@@ -64,7 +65,7 @@ def as_worker(files: Files, user: str = WORKER) -> Files:
 
 def _worker(files: Files, user: str) -> Identity | None:
     """Return the workers' identity; None if it is the master's."""
-    if not isinstance(files, MemoryFiles) or files.user.uid:
+    if not isinstance(files, MemoryFiles) or files.user.uid or not are_permissions_checked():
         return None
     try:
         found = find_user(user, read_text(files.read, "/etc/passwd"), "")

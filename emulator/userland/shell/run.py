@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner, is_in_probe
 from podwire.emulator.base.waits import run_until_set
+from podwire.emulator.userland.permission_checks import are_permissions_checked
 from podwire.emulator.userland.permissions import EXECUTE, READ
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
@@ -63,7 +64,7 @@ def is_denied(files: Files, path: str) -> bool:
     try:
         files.check_access(path, READ | EXECUTE)
     except OSError as error:
-        return isinstance(error, PermissionError)
+        return isinstance(error, PermissionError) and are_permissions_checked()
     return False
 
 

@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.apps.browser.core.input_log import LINES, Kind
 from podwire.apps.browser.core.log_format import MAX_BYTES, parse_log
 from podwire.apps.browser.core.recorder import advice_after_difference, clock_text, describe
-from podwire.apps.browser.origin import current_origin
+from podwire.apps.browser.origin import current_origin, lesson_of
 from podwire.apps.browser.pacing import Pacer
 from podwire.apps.browser.run import Run, describe_error
 from podwire.apps.browser.time_limit import cpu_time_limit, default_limit_s
 from podwire.apps.learn import catalog
-from podwire.apps.learn.lesson import parse
 from podwire.cli.virtual_shell.terminal import ESCAPE_SEQUENCE, Display
 from podwire.emulator.base.commands import advising_in_browser
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -121,7 +120,7 @@ def replay(log: InputLog, source: str, write: Callable[[str], None]) -> bool:
     that the inputs repair the cluster.
     """
     recorded = log.origin
-    lesson = parse(source, recorded.lesson) if recorded.lesson else None
+    lesson = lesson_of(recorded, source) if recorded.lesson else None
     title = (
         f"Lesson {recorded.lesson}: {lesson.title}"
         if lesson

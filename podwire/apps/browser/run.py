@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import json
 import math
 import random
@@ -16,20 +15,19 @@ import traceback
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from podwire.agents.pod_network.added_policies import without_added_policies
 from podwire.apps.browser.core.cpu_budget import CpuBudget
 from podwire.apps.browser.core.input_log import Input, Kind, Moment
 from podwire.apps.browser.core.recorder import Recorder
 from podwire.apps.browser.map_requests import MapRequests
-from podwire.apps.learn import text
+from podwire.apps.browser.origin import cluster_of
 from podwire.apps.learn.attempt import Attempt
 from podwire.apps.learn.exercise import Exercise
 from podwire.cli.virtual_shell.login import run_shells
 from podwire.cli.virtual_shell.terminal import Display, Terminal
 from podwire.cluster.client.status import machines_of
-from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.sim.world import EPOCH_S, World
+from podwire.emulator.userland.permission_checks import checking_permissions
 from podwire.emulator.userland.shell.context import END_OF_INPUT
 from podwire.testing.backends.virtual import Simulated
 from podwire.testing.watches import until_served
@@ -42,7 +40,6 @@ if TYPE_CHECKING:
     from podwire.apps.browser.pacing import Pacer
     from podwire.apps.learn.lesson import Lesson
 
-PLAYGROUND: Final = {"nodes": 3}
 SKIP_S: Final = 60.0
 HURRIED_MAP_INTERVAL_S: Final = 20.0
 GREETING: Final = """This is a shell on {nodes[0]}, one of {count} nodes with {network}. Try:
@@ -98,7 +95,8 @@ class Run:
         self._tasks: dict[int | Kind, asyncio.Task[None]] = {}
         self._editor_lock = asyncio.Lock()
         self._edited: asyncio.Future[str | None] | None = None
-        self._main = pacer.loop.create_task(self._run(), name="run")
+        with checking_permissions(log.origin.is_enforcing):
+            self._main = pacer.loop.create_task(self._run(), name="run")
 
     @property
     def elapsed_ms(self) -> int | None:
@@ -129,7 +127,7 @@ class Run:
     async def verdict(self) -> dict[str, Any]:
         """Check the lesson as far as its goals are met; return the fields of ``checked``."""
         assert self._attempt is not None, "the playground has no checks"
-        with self._pacer.hurry():
+        with self._pacer.hurry(), checking_permissions(self._log.origin.is_enforcing):
             if checking := self._tasks.get(Kind.CHECK):
                 await asyncio.wait([checking])
             return await self._attempt.verdict()
@@ -158,15 +156,7 @@ class Run:
             self._audience.send("progress", text=what, done=next(steps), total=total)
 
         report("Starting the cluster")
-        if lesson:
-            spec = load_spec(lesson.cluster, name=text.DEFAULT_CLUSTER)
-        else:
-            origin = self._log.origin
-            fields = {**PLAYGROUND, "systemPods": origin.system_pods}
-            spec = load_spec(json.dumps(fields), network=origin.network)
-        if not self._log.origin.network_policies:
-            spec = replace(spec, network=without_added_policies(spec.network))
-        self.machines = machines = Simulated(spec)
+        self.machines = machines = Simulated(cluster_of(self._log.origin, lesson))
         await machines.start()
         stack.push_async_callback(machines.stop)
         self._pacer.budget = CpuBudget(len(machines_of(machines.initial_status)))
@@ -198,7 +188,11 @@ class Run:
     def _schedule(self, entry: Input, respond: Respond | None) -> None:
         self._scheduled_ms = entry.moment.at_ms
         self._unapplied += 1
-        apply = functools.partial(self._apply, entry, respond)
+
+        def apply() -> None:
+            with checking_permissions(self._log.origin.is_enforcing):
+                self._apply(entry, respond)
+
         self._pacer.call_at(self._loop_time(entry.moment.at_ms), apply)
 
     def _apply(self, entry: Input, respond: Respond | None) -> None:

@@ -15,9 +15,8 @@ from podwire.apps.browser.core.log_format import (
 )
 from podwire.apps.browser.core.recorder import clock_text
 from podwire.apps.browser.map_requests import input_of
-from podwire.apps.browser.origin import current_origin
+from podwire.apps.browser.origin import current_origin, lesson_of
 from podwire.apps.browser.run import Run
-from podwire.apps.learn.lesson import parse
 from podwire.cli.virtual_shell.login import KUBECONFIG
 from podwire.emulator.base.errors import UsageError
 
@@ -50,7 +49,7 @@ class Workspace:
             seed=start.get("seed", 0),
         )
         self._log = self._read_log(start) if "log" in start else InputLog(self._origin)
-        lesson = parse(start["lesson"], start["name"]) if "lesson" in start else None
+        lesson = lesson_of(self._log.origin, start["lesson"]) if "lesson" in start else None
         self._consoles: dict[int, Console] = {}
         self._columns = 80
         self._streams: dict[int, asyncio.Task[None]] = {}

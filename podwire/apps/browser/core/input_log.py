@@ -89,8 +89,8 @@ class Origin:
     network: str = ""
     # Whether the playground has system pods; sessions stored before 0.5.0 have none.
     system_pods: bool = False
-    # Whether flannel and gossip may enforce policies; in sessions of 0.7.0 and earlier they do not.
-    network_policies: bool = False
+    # Whether the cluster enforces what those of 0.7.0 and earlier did not; see ``origin``.
+    is_enforcing: bool = False
     seed: int = 0
     # The versions that recorded the session, which explain a replay that differs.
     podwire: str = ""

@@ -59,7 +59,7 @@ def log_to_json(log: InputLog) -> dict[str, Any]:
     """Return the document of a log."""
     origin = {key: getattr(log.origin, name) for key, name in _ORIGIN_FIELDS.items()}
     origin["systemPods"] = log.origin.system_pods
-    origin["networkPolicies"] = log.origin.network_policies
+    origin["enforcing"] = log.origin.is_enforcing
     return {
         "format": FORMAT,
         "version": VERSION,
@@ -122,14 +122,14 @@ def log_from_json(document: object) -> InputLog:
             f"the session has format version {version}, but this Podwire reads version {VERSION}; "
             "open it with the release that saved it"
         )
-    known = {"format", "version", "seed", "systemPods", "networkPolicies", "inputs", "end"}
+    known = {"format", "version", "seed", "systemPods", "enforcing", "inputs", "end"}
     _check_keys(document, {*known, *_ORIGIN_FIELDS}, "")
     texts = {name: _field(document, key, str, "", "") for key, name in _ORIGIN_FIELDS.items()}
     system_pods = _field(document, "systemPods", bool, "", default=False)
     origin = Origin(
         seed=_field(document, "seed", int, ""),
         system_pods=system_pods,
-        network_policies=_field(document, "networkPolicies", bool, "", default=False),
+        is_enforcing=_field(document, "enforcing", bool, "", default=False),
         **texts,
     )
     if bool(origin.lesson) == bool(origin.network):

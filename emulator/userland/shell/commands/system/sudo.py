@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.permission_checks import are_permissions_checked
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 from podwire.emulator.userland.shell.run import run_command
@@ -51,7 +52,7 @@ async def su(ctx: ShellContext, argv: list[str]) -> int:
 
 def _check_root(ctx: ShellContext) -> None:
     """Reject a container's unprivileged user, who has no password for root."""
-    if ctx.uid:
+    if ctx.uid and are_permissions_checked():
         raise OptionError(f"user {ctx.uid} may not become root; set runAsUser: 0 in the pod")
 
 
