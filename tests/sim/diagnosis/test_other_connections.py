@@ -34,6 +34,11 @@ async def start_proxy(cluster: Cluster, name: str, locations: str) -> None:
     proxy["spec"]["volumes"] = [{"name": "conf", "configMap": {"name": name}}]
     await cluster.apply([config_map | {"data": configuration}, proxy, service(name)])
     await cluster.wait(f"service/{name}", "served")
+    # nginx listens after it has resolved its upstreams.  As in Calico, a query that is sent before
+    # Felix knows the pod is dropped, and the resolver repeats it after 5 s.
+    async with asyncio.timeout(10):
+        while "start worker processes" not in await cluster.logs(name):
+            await asyncio.sleep(0.1)
 
 
 async def in_background(cluster: Cluster, where: str, script: str) -> str:
