@@ -29,6 +29,7 @@ from podwire.diagnosis.core.views.objects import (
     slices_of,
 )
 from podwire.diagnosis.core.views.resolvers import query_protocol
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.kube.client.unemulated_addresses import unemulated_addresses
 from podwire.emulator.net.addr import format_ip
@@ -190,7 +191,9 @@ class _Plan:
             for pod in self._pods:
                 if target.protocol in ("udp", self._query_protocol(pod)):
                     yield pod.to(target)
-        yield from self._to_services(self._pods, frontends.internal)
+        # The first flow that fails is the example, and users' pods are the likelier clients.
+        to_services = self._to_services(self._pods, frontends.internal)
+        yield from sorted(to_services, key=self._is_from_system_pod)
         yield from _sample(self._pods, pod_ports)
         yield from self._between_nodes()
         yield from self._to_backends()
@@ -222,6 +225,9 @@ class _Plan:
         ]
         nodes = [_ping(node.source) for node in self._nodes]
         return Ends(self._outside, self._nodes, self._pods, services, pods, nodes)
+
+    def _is_from_system_pod(self, flow: Flow) -> bool:
+        return namespace_of(self._evidence.pods_by_address[flow.source]) == "kube-system"
 
     def _query_protocol(self, pod: _Client) -> str:
         return query_protocol(self._evidence.pods_by_address[pod.source], self._evidence)
