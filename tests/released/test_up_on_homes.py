@@ -197,8 +197,10 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
         if (folder / "changes.json").exists():
             check_journal(cluster, json.loads((folder / "changes.json").read_text()))
         if folder.name == "real":
-            # Its webhook for roles and definitions has no server.
-            assert "cannot create" not in cluster.podwire("logs", "controlplane").out
+            # Its webhook for roles and definitions has no server.  It was stored without RBAC,
+            # so it lacks the nodes' roles, and does not need them.
+            logged = cluster.podwire("logs", "controlplane").out
+            assert {*re.findall("cannot create (.*?) yet", logged)} == {"the roles"}
         if folder.parent.name == "cluster-1":
             # The first release did not record a cluster's options.
             cluster.podwire("stop")

@@ -101,12 +101,13 @@ class Registration:
         wanted = self._api_services()
         for obj in wanted:
             await self._ensure(APISERVICES, obj)
-        await self._ensure(CLUSTERROLES, api_services.metrics_reader())
         await self._bypass_metallbs_controller()
 
         stored = [self._stored(APISERVICES, obj) for obj in wanted]
         if all(obj is not None and is_true(obj, "Available") for obj in stored):
             self.is_available.set()
+        # Last, so that a user's webhook for roles cannot keep an upgraded cluster from starting.
+        await self._ensure(CLUSTERROLES, api_services.metrics_reader())
 
     async def _bypass_metallbs_controller(self) -> None:
         """Disable the webhooks of an installed MetalLB, whose controller is a placeholder."""

@@ -9,7 +9,8 @@ Each step waits only for what it needs:
       the controllers' accounts
     default classes                          that, and the definitions
     definitions of aggregated groups         their APIServices
-    the other programs, add-ons, nodes       all objects above, except accounts and classes
+    the other programs, add-ons, nodes       all objects above, except accounts, classes
+                                               and rejected roles
 
 The controller manager cannot start sooner: its garbage collector and its quota controller would
 discover later kinds only after 30 seconds.
@@ -48,6 +49,7 @@ from podwire.cluster.components.upstream.files import egress_sockets
 from podwire.cluster.components.upstream.restoration import keep_add_on_kinds
 from podwire.cluster.state.credentials import CONTROLLERS, Credentials
 from podwire.cluster.supervisor.zygote import ACCEPTS_NODES
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
@@ -166,7 +168,7 @@ class _Start:
         await bootstrap.until_serving(client, self._on_step, bootstrap.CHECKS_FOR_DEFINITIONS)
         async with asyncio.TaskGroup() as steps:
             definitions = steps.create_task(self._write_definitions(aggregated=False))
-            steps.create_task(self._write("the permissions", bootstrap.write_permissions))
+            steps.create_task(self._write_permissions())
             await bootstrap.until_serving(client, self._on_step)
 
             group.create_task(self._routed_objects.run(), name="upstream.routes")
@@ -178,6 +180,16 @@ class _Start:
             self._on_step("the aggregated APIs are registered")
             # For an earlier definition, the API server would register the group as its own.
             await self._write_definitions(aggregated=True)
+
+    async def _write_permissions(self) -> None:
+        await self._write("the permissions", bootstrap.write_permissive_binding)
+        roles = functools.partial(bootstrap.write_roles, self._client, self._config.apiserver)
+        try:
+            await roles()
+        except (ApiError, ApiUnreachableError):
+            # An upgrade changes the roles, and a user's webhook for them needs running nodes.
+            retries = bootstrap.until_done(roles, "the roles", self._env.log)
+            self._group.create_task(retries, name="upstream.roles")
 
     async def _write_definitions(self, *, aggregated: bool) -> None:
         api = self._config.apiserver

@@ -111,14 +111,18 @@ def _violates_schema(error: ApiError) -> bool:
     return error.reason == "Invalid" and " is invalid: " in error.message
 
 
-async def write_permissions(client: RestClient, config: ApiServerConfig) -> None:
-    """Give the nodes' programs their roles, and everyone all permissions unless RBAC is on."""
+async def write_roles(client: RestClient, config: ApiServerConfig) -> None:
+    """Give the nodes' programs their roles."""
     # Upstream creates the default roles itself.
     for obj in account_objects(config.accounts):
         if obj["kind"] == CLUSTERROLES.kind:
             await _ensure(client, CLUSTERROLES, obj, ("rules",))
         else:
             await _ensure(client, CLUSTERROLEBINDINGS, obj, ())
+
+
+async def write_permissive_binding(client: RestClient, config: ApiServerConfig) -> None:
+    """Give everyone all permissions unless RBAC is on."""
     selector = f"metadata.name={permissive.NAME}"
     found = await client.list(CLUSTERROLEBINDINGS, field_selector=selector)
     stored = next(iter(found.items), None)
