@@ -152,7 +152,10 @@ async def test_an_installed_definition_replaces_the_built_in_one(
     cluster = podwire_cluster
     await set_scene(cluster)
     nodes = f"tier: Admin, priority: 7, {WEB}, egress: [{{action: Deny, to: [nodes: {{}}]}}]"
-    await put(cluster, "ClusterNetworkPolicy", "nodes", nodes)
+    with pytest.raises(ApiError, match="this peer is not emulated"):
+        await put(cluster, "ClusterNetworkPolicy", "nodes", nodes)
+    # A rule that accepts can only allow less without its peer.
+    await put(cluster, "ClusterNetworkPolicy", "nodes", nodes.replace("Deny", "Accept"))
     assert await kinds(cluster) == ["policy-unenforced"]
     events = (await cluster._api.client.list(EVENTS)).items
     assert [e["involvedObject"]["name"] for e in events if e["reason"] == "NotEmulated"] == [
