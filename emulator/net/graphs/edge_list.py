@@ -88,7 +88,7 @@ def _reject_comment(row: Row, edge: _Edge, inner: Container[str]) -> None:
     ``inner`` has the cells of all columns but the first; the node ``#1`` may be among them.
     """
     first, last = row.cells[0], row.cells[-1]
-    is_disabled = first.startswith(_COMMENT_SIGNS) and (first in edge.ends or first[1:2] == " ")
+    is_disabled = first.startswith(_COMMENT_SIGNS) and first in edge.ends
     is_name = first in inner or all(end.startswith(_COMMENT_SIGNS) for end in edge.ends)
     if (is_disabled and not is_name) or (last in edge.ends and " # " in last):
         raise UsageError(

@@ -58,7 +58,7 @@ def parse_graph(text: str, file_name: str, *, by_distance: bool = False) -> Grap
     """
     if text.lstrip().startswith("<"):
         kind, parse = "GraphML", _parse_graphml
-    elif _gml_start(text):
+    elif (start := _gml_start(text)) and not is_csv(text[:start]):
         kind, parse = "GML", _parse_gml
     elif by_distance:
         raise UsageError(f"{file_name}: latencies by distance need GML or GraphML with coordinates")

@@ -45,6 +45,7 @@ def test_no_note_changes_the_graph(
     [
         "# Links, from, to\na,b,50 # slow, leased\nb,c,7\n#c,d,1\nc,a,2",
         "Link list\nsep=;\nsource;target;cost\na;b;50\n# the backbone\nb;c;7\nc;a;2",
+        "note,source,target,cost\n# first,a,b,50\nsee graph [2],b,c,7\n,c,a,2",
         "source target cost\na b 50 # slow\nb\tc 7\nc a 2",
         "source,target\na,b,{'weight': 50}\nb,c,{'weight': 7}\nc,a,{'weight': 2}",
     ],
