@@ -31,7 +31,6 @@ def make_context(
         reader = asyncio.StreamReader()
         reader.feed_data(stdin)
         reader.feed_eof()
-    nothing = cast("Any", None)
     files = MemoryFiles(
         clock.time,
         files={"/run/flannel/subnet.env": (b"FLANNEL_MTU=1450\nFLANNEL_IPMASQ=true\n", EPOCH)},
@@ -39,8 +38,8 @@ def make_context(
     )
     context = ShellContext(
         commands=node_commands(),
-        kernel=nothing,
-        ns=nothing,
+        kernel=cast("Any", SimpleNamespace(expose=lambda ns: None)),
+        ns=cast("Any", None),
         network=cast("Any", SimpleNamespace(descriptors=Descriptors(), call_log=None)),
         files=files,
         hostname="w1",
