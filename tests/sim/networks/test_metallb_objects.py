@@ -49,6 +49,18 @@ webhooks:
   clientConfig: {service: {name: metallb-webhook-service, namespace: metallb-system}}
   rules: [{apiGroups: [metallb.io], apiVersions: ["*"], operations: ["*"], resources: ["*"]}]
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: controller, namespace: metallb-system}
+rules:
+- {apiGroups: [""], resources: [secrets], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: controller, namespace: metallb-system}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
+subjects: [{kind: ServiceAccount, name: default, namespace: metallb-system}]
+---
 apiVersion: v1
 kind: Pod
 metadata: {name: controller, namespace: metallb-system}

@@ -52,6 +52,20 @@ apiVersion: v1
 kind: Namespace
 metadata: {name: lb}
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: metallb, namespace: lb}
+rules:
+- {apiGroups: [""], resources: [secrets], verbs: [create]}
+- {apiGroups: [""], resources: [pods], verbs: [get]}
+- {apiGroups: [metallb.io], resources: ["*"], verbs: ["*"]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: metallb, namespace: lb}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: metallb}
+subjects: [{kind: ServiceAccount, name: default, namespace: lb}]
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: controller, namespace: lb}
@@ -207,12 +221,13 @@ def test_memberlist_moves_an_address_and_runs_only_while_one_is_announced() -> N
 
 
 def allow_list(port: int) -> str:
-    """Return a script that admits only one port between nodes, in both directions."""
+    """Return a script that admits only control traffic, and one port between nodes."""
     return f"""
         iptables -N NODES
         iptables -A NODES -m conntrack --ctstate ESTABLISHED -p tcp -j ACCEPT
         iptables -A NODES -p tcp --dport {port} -j ACCEPT
         iptables -A NODES -p udp --dport {port} -j ACCEPT
+        iptables -A NODES -p tcp -m multiport --dports 2379,6443 -j ACCEPT
         iptables -A NODES -j REJECT
         iptables -A INPUT -i eth0 -j NODES
         iptables -A OUTPUT -o eth0 -j NODES
