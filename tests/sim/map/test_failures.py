@@ -79,7 +79,9 @@ async def test_refused_and_abandoned_requests_fail_but_uploads_do_not(
 
     async def failures() -> tuple[dict[int, tuple[bool, bool]], str]:
         snapshot = await observe(cluster, 12)
-        flows = {each.port: (each.is_unanswered, each.is_refused) for each in snapshot.flows}
+        # Every 30 s, CoreDNS sends keepalives on its watches of the API server.
+        own = [each for each in snapshot.flows if "kube-system/coredns" not in each.client]
+        flows = {each.port: (each.is_unanswered, each.is_refused) for each in own}
         return flows, str(Scenario(snapshot).frame()["scene"])
 
     expected = {80: (False, False), 81: (False, False), 83: (True, True)}
