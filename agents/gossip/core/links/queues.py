@@ -49,6 +49,9 @@ RELAPSE_CHANGES: Final = 2
 # A queue's delay is rounded up to one of these penalties.  A shorter delay than the least is noise.
 PENALTIES_MS: Final = (64, 512, 2048, 8192)
 MIN_QUEUE_MS: Final = 16
+# Only a link's own queue earns the highest penalty.  A tie there would send the flow back to a link
+# with a queue of seconds, and no later growth of that queue could move it again.
+MAX_ASSUMED_QUEUE_MS: Final = PENALTIES_MS[-2]
 # On a narrow link, a full-sized ping alone can cause a shorter queue than this.
 MIN_LONG_QUEUE_MS: Final = 250
 # This many round trips of a hold show whether it was steady.
@@ -195,7 +198,8 @@ class Queue:
             self._background = load.background(now)
             self._ended_below = self._share_of_load(ENDED_SHARE, load, now)
         if has_risen and other is not None and other.is_held and other._has_load(load, now):
-            self._full_ms = max(self._full_ms, self._empty_ms + other._full_ms - other._empty_ms)
+            assumed_ms = min(other._full_ms - other._empty_ms, MAX_ASSUMED_QUEUE_MS)
+            self._full_ms = max(self._full_ms, self._empty_ms + assumed_ms)
             self._background, self._ended_below = other._background, other._ended_below
         elif self._changes < (RELAPSE_CHANGES if is_relapse else CHANGES):
             return
