@@ -29,13 +29,12 @@ class Sheet:
 
     def __init__(self, text: str) -> None:
         text = _DELIMITER_LINE.sub("", text)
+        header = text.lstrip().partition("\n")[0][:MAX_SNIFFED]
         try:
-            dialect = csv.Sniffer().sniff(
-                text.lstrip().partition("\n")[0][:MAX_SNIFFED], _DELIMITERS
-            )
+            self._delimiter = csv.Sniffer().sniff(header, _DELIMITERS).delimiter
         except csv.Error:
-            raise UsageError("its first line is not the header of a table; remove it") from None
-        self._delimiter = dialect.delimiter
+            # An empty file, or one column: ``mismatch`` names what it lacks.
+            self._delimiter = ","
         reader = csv.reader(io.StringIO(text), delimiter=self._delimiter, skipinitialspace=True)
         try:
             lines = [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader]
