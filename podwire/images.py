@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.userland.permissions import Permissions
 from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_http import StackConnector
+    from podwire.emulator.userland.permissions import Permissions
     from podwire.emulator.userland.shell.context import Command, ShellContext
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.httpd import serve_until_stopped
@@ -34,6 +34,7 @@ __all__ = [
 _SOURCES = {
     "emulator.net.aio.stack": "StackNetwork",
     "emulator.net.aio.stack_http": "StackConnector",
+    "emulator.userland.permissions": "Permissions",
     "emulator.userland.shell.context": "Command ShellContext",
     "emulator.userland.workloads.context": "ContainerContext",
     "emulator.userland.workloads.httpd": "serve_until_stopped",
