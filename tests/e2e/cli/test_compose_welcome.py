@@ -10,6 +10,7 @@ import json
 import re
 import shlex
 import signal
+import subprocess
 from typing import TYPE_CHECKING, Final
 from unittest.mock import AsyncMock
 
@@ -17,6 +18,7 @@ import pytest
 import yaml
 
 from podwire.cli.lifecycle import compose_welcome
+from tests.compose.project import readme_commands
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT
@@ -175,3 +177,13 @@ def test_a_broken_cluster_gets_a_message_and_the_commands(
         # The commands do not depend on the nodes that the tour has seen.
         monkeypatch.setattr(compose_welcome, "fetch_status", AsyncMock(side_effect=TimeoutError))
         assert f"PODWIRE_NETWORK=calico {COMPOSE} up -d --scale node=1" in welcome()
+
+
+def test_the_readme_s_kubeconfig_is_private_although_it_comes_from_a_container(
+    tmp_path: Path,
+) -> None:
+    (file := tmp_path / "kubeconfig").touch()
+    file.chmod(0o644)
+    recipe, _, _ = readme_commands().partition("export KUBECONFIG")
+    subprocess.run(["sh", "-ec", f"docker() {{ echo text; }}\n{recipe}"], cwd=tmp_path, check=True)
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("text\n", 0o600)

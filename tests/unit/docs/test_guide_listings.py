@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import subprocess
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,24 +10,11 @@ from tests.compose.project import guide_commands, readme_commands
 from tests.support.documented_commands import FENCE
 from tests.support.paths import ROOT
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 @pytest.mark.parametrize("heading", ["Start the cluster", "Open the map"])
 def test_the_compose_guide_has_the_commands_of_the_readme(heading: str) -> None:
     tested = [shlex.split(line, comments=True) for line in readme_commands().splitlines()]
     assert [each for each in guide_commands(heading) if each not in tested] == []
-
-
-def test_the_readme_s_kubeconfig_is_private_although_it_comes_from_a_container(
-    tmp_path: Path,
-) -> None:
-    (file := tmp_path / "kubeconfig").touch()
-    file.chmod(0o644)
-    recipe, _, _ = readme_commands().partition("export KUBECONFIG")
-    subprocess.run(["sh", "-ec", f"docker() {{ echo text; }}\n{recipe}"], cwd=tmp_path, check=True)
-    assert (file.read_text(), file.stat().st_mode & 0o777) == ("text\n", 0o600)
 
 
 def test_the_entry_point_of_a_network_is_that_of_the_example() -> None:
