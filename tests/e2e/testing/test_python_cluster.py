@@ -27,6 +27,22 @@ kind: ConfigMap
 metadata: {name: settings}
 data: {currency: EUR}
 """
+SETTINGS_READER = """\
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: reader}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: reader}
+rules: [{apiGroups: [""], resources: [configmaps], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: reader}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: reader}
+subjects: [{kind: ServiceAccount, name: reader, namespace: default}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -155,7 +171,8 @@ async def test_objects_commands_and_packets(running: Cluster) -> None:
     echoes = [str(packet) for packet in packets if "ICMP echo" in str(packet)]
     assert [f"> {address}" in echo for echo in echoes] == [True, False]
     hook = {"name": "main", "image": "bitnami/kubectl", "args": ["get", "cm/settings", "-oname"]}
-    spec = {"containers": [hook], "restartPolicy": "Never"}
+    await running.apply(SETTINGS_READER)
+    spec = {"containers": [hook], "restartPolicy": "Never", "serviceAccountName": "reader"}
     await running.apply(
         {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "h"}, "spec": spec}
     )

@@ -75,6 +75,12 @@ class Disk:
     def _file(self, fd: int) -> File:
         return self._files.setdefault(os.fstat(fd).st_ino, File())
 
+    def open(self, path: str, flags: int, mode: int = 0o777) -> int:
+        """Open for reading too, because ``_sync`` reads what was written."""
+        if flags & os.O_WRONLY:
+            flags = flags & ~os.O_WRONLY | os.O_RDWR
+        return os.open(path, flags, mode)
+
     def pwrite(self, fd: int, data: bytes, at: int) -> int:
         self._file(fd).pending.append((at, bytes(data)))
         written = os.pwrite(fd, data, at)
@@ -133,11 +139,11 @@ class Disk:
 
 
 class SnapshotFile:
-    """What ``open(path, "wb", buffering=0)`` gives the storage, over a disk."""
+    """What ``open(descriptor, "wb", buffering=0)`` gives the storage, over a disk."""
 
-    def __init__(self, disk: Disk, path: str) -> None:
+    def __init__(self, disk: Disk, descriptor: int) -> None:
         self._disk = disk
-        self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
+        self._fd = descriptor
         self._at = 0
 
     def __enter__(self) -> SnapshotFile:
@@ -185,8 +191,8 @@ def test_what_was_synced_survives_a_power_loss_at_any_write(
         source, target = os.path.join(base, "before"), os.path.join(base, "after")
         disk = Disk(budget)
 
-        def opened(path: str, mode: str, **options: Any) -> Any:
-            return SnapshotFile(disk, path) if "w" in mode else open(path, mode, **options)
+        def opened(file: Any, mode: str, **options: Any) -> Any:
+            return SnapshotFile(disk, file) if "w" in mode else open(file, mode, **options)
 
         patch.setattr(storage_module, "os", disk)
         patch.setattr(storage_module, "flush_to_disk", disk.sync_directory)

@@ -129,7 +129,7 @@ def test_every_field_is_fixed_or_deliberately_changeable() -> None:
     changeable = """
         name etcd_access is_open dns external_dns rbac balancer_pool balancer_pool6 image_source
         host_paths has_stand_ins proxy_mode clients zones fabric routers balancer_mode first_client
-        kubernetes
+        kubernetes is_rbac_implied
     """
     unmarked = {field.name for field in dataclasses.fields(ClusterSpec) if not field.metadata}
     assert unmarked == set(changeable.split())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import dataclasses
 import json
 import re
 import textwrap
@@ -183,6 +184,8 @@ def test_defaults_and_enum_values_are_accepted_and_values_out_of_range_are_not()
                 load_spec(json.dumps(document_with(network, path, value)))
                 for value in (field["default"], None)
             )
+            if path == "rbac":  # only an explicit value overrides that of a stored cluster
+                absent = dataclasses.replace(absent, is_rbac_implied=False)
             assert explicit == absent, path
         for limit, step in (("minimum", -1), ("maximum", 1)):
             if limit in field:

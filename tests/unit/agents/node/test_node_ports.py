@@ -83,9 +83,9 @@ async def test_connections_close_with_the_node_without_log_messages(
         ports = ports_of(network)
         ports.set_ports([("tcp", port)])
         running = asyncio.create_task(ports.run())
-        await until(lambda: is_open(port), "the port is open")
-        reader, writer = await asyncio.open_connection(HOST, port)
-        await until(lambda: network.asked == 2, "it is passed on")
+        # No probe: whether a closed socket's owner is known depends on the kernel.
+        reader, writer = await until(lambda: connect(port), "the port is open")
+        await until(lambda: network.asked == 1, "it is passed on")
         running.cancel()
         with contextlib.suppress(ConnectionResetError):
             async with asyncio.timeout(DEADLINE_S):
@@ -138,6 +138,13 @@ async def test_clients_wait_for_a_port_of_the_last_start(tmp_path: Path) -> None
 
 def only_this_task_is_left() -> bool:
     return len(asyncio.all_tasks()) == 1
+
+
+async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
+    try:
+        return await asyncio.open_connection(HOST, port)
+    except ConnectionRefusedError:
+        return None
 
 
 def is_open(port: int) -> bool:

@@ -219,8 +219,9 @@ def test_members_learn_nothing_of_an_external_etcd() -> None:
     assert "db.example" not in shared
 
 
-def test_a_record_without_listen_has_no_new_fields() -> None:
-    assert json.loads(Record(Request(), RANGE).to_json()) == {"format": 1, "block": RANGE}
+def test_a_record_without_listen_has_no_fields_of_several_machines() -> None:
+    stored = json.loads(Record(Request(), RANGE).to_json())
+    assert stored == {"format": 1, "block": RANGE, "policies_by_default": True}
 
 
 def test_a_damaged_roster_is_reported_and_not_replaced(tmp_path: Path) -> None:
