@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire import PodwireWarning
 from tests.support.builders import pod
 from tests.support.cluster.diagnosis import CONVERGENCE_S, sh
 
@@ -23,8 +24,9 @@ spec: {podSelector: {}, policyTypes: [Ingress]}
 """
 
 
-def on(network: str) -> object:
-    mark = pytest.mark.podwire(nodes=2, dns=False, time="virtual", network=network)
+def on(network: str, **fields: object) -> object:
+    file = {"network": {"type": network, **fields}}
+    mark = pytest.mark.podwire(file, nodes=2, dns=False, time="virtual")
     return pytest.param(network, marks=mark)
 
 
@@ -60,6 +62,17 @@ async def test_the_rules_exist_only_with_a_policy(podwire_cluster: Cluster, netw
         await until(cluster, address, is_open=True)
         assert await sh(cluster, "node-1", listing) == before
     assert await cluster.diagnose() == []
+
+
+@pytest.mark.parametrize(
+    "network", [on("flannel", networkPolicies=False), on("gossip", networkPolicies=False)]
+)
+async def test_policies_can_be_turned_off(podwire_cluster: Cluster, network: str) -> None:
+    cluster = podwire_cluster
+    with pytest.warns(PodwireWarning, match="networkpolicies/deny: "):
+        await cluster.apply(DENY)
+    await until(cluster, await start_pods(cluster), is_open=True)
+    assert "POD-POLICY" not in await sh(cluster, "node-1", "iptables-save")
 
 
 @pytest.mark.expected_denial("networkpolicies")

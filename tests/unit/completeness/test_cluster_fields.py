@@ -79,6 +79,8 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     covered |= {"topology.file", "topology.text"}
     # Checks need running pods: see tests/sim/cluster/test_install_network.py.
     covered.add("installNetwork")
+    # The files keep it on; for false, see tests/sim/networks/test_default_policies.py.
+    covered.add("network.networkPolicies")
     # Their effects take minutes to measure: see tests/sim/networks/test_gossip_settings.py.
     covered |= {f"network.{path}" for path in protocol_fields.DESCRIPTIONS}
     for group, file in files.items():
