@@ -10,6 +10,8 @@ WRITE: Final = 2
 # For a directory, the permission to search it.
 EXECUTE: Final = 1
 DEFAULT_UMASK: Final = 0o022
+# The owner of a file whose writer left no record.  Every user has the rights of its owner.
+UNKNOWN_OWNER: Final = -1
 # The capabilities that concern files, and that root has in a container by default.
 DEFAULT_CAPABILITIES: Final = frozenset(("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID"))
 CAPABILITIES: Final = DEFAULT_CAPABILITIES | {"DAC_READ_SEARCH"}
@@ -22,6 +24,10 @@ class Permissions(NamedTuple):
     uid: int = 0
     gid: int = 0
     is_dir: bool = False
+
+    def seen_by(self, uid: int) -> Permissions:
+        """Return the permissions with this user in the place of an unknown owner."""
+        return self._replace(uid=uid) if self.uid == UNKNOWN_OWNER else self
 
     def shared_with(self, gid: int, *, is_writable: bool) -> Permissions:
         """Return the permissions after the kubelet has applied ``fsGroup``."""
@@ -55,7 +61,8 @@ class Identity(NamedTuple):
 
     def may(self, wanted: int, file: Permissions) -> bool:
         """Return whether all of READ, WRITE and EXECUTE that ``wanted`` has are permitted."""
-        shift = 6 if file.uid == self.uid else 3 if file.gid in self.groups else 0
+        is_owner = file.uid in (self.uid, UNKNOWN_OWNER)
+        shift = 6 if is_owner else 3 if file.gid in self.groups else 0
         if file.mode >> shift & wanted == wanted:
             return True
         if "DAC_OVERRIDE" in self.capabilities:

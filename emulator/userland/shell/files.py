@@ -18,6 +18,7 @@ from podwire.emulator.userland.permissions import (
     EXECUTE,
     READ,
     ROOT,
+    UNKNOWN_OWNER,
     WRITE,
     Identity,
     Permissions,
@@ -88,6 +89,11 @@ class MemoryFiles:
     directory_mode = 0o755
     subdirectory_mode = 0o755
     group = 0
+    # The owners of the top directory and of everything else, likewise.
+    directory_owner = 0
+    owner = 0
+    # Whether this view moves files, whose owners must then stay unknown.
+    _is_renaming = False
     # Of a volume: whether it comes from the API server, where real programs may not write, and
     # whether it is a tmpfs.
     is_from_api = False
@@ -161,8 +167,9 @@ class MemoryFiles:
         return isinstance(other, MemoryFiles) and other._files is self._files
 
     def open_unrecorded(self) -> None:
-        """Let all users use the files whose owner is unknown, because a release kept no record."""
-        self.mode, self.directory_mode, self.subdirectory_mode = 0o666, 0o777, 0o777
+        """Give all users the owner's rights to the files that have no recorded permissions."""
+        self.mode = self.directory_mode = self.subdirectory_mode = 0o777
+        self.owner = self.directory_owner = UNKNOWN_OWNER
 
     def share_with(self, gid: int, *, only_on_mismatch: bool = False) -> None:
         """Apply ``fsGroup`` to a volume; optionally not if its top directory has that group."""
@@ -466,10 +473,15 @@ class MemoryFiles:
             content = self._files[name][0]
             beginning = content.read(0, 2) if isinstance(content, LargeFile) else bytes(content[:2])
             mode = executable_if_script(self.mode, beginning)
-        return Permissions(mode, 0, self.group, is_dir)
+        owner = self.directory_owner if is_dir and name == "/" else self.owner
+        return Permissions(mode, owner, self.group, is_dir)
 
     def permissions_of(self, path: str) -> Permissions:
-        """Return the mode and owner of a file or directory."""
+        """Return the mode and owner of a file or directory; an unknown owner is the user."""
+        found = self._permissions_at(path)
+        return found if self._is_renaming else found.seen_by(self.user.uid)
+
+    def _permissions_at(self, path: str) -> Permissions:
         files, name, _ = self._find(path)
         return files._permissions(name, is_dir=name not in files._files and files._is_dir(name))
 
@@ -532,7 +544,9 @@ class MemoryFiles:
         parents = {posixpath.dirname(normalize(each)) for each in (source, target)}
         if len(parents) > 1 and self.is_dir(source):
             self.check_access(source, WRITE)  # its entry ".." changes
-        return self.as_user(ROOT)
+        view = copy.copy(self.as_user(ROOT))
+        view._is_renaming = True
+        return view
 
     def _own(self, files: MemoryFiles, name: str, umask: int | None, *, is_dir: bool) -> None:
         """Record the permissions of a new file or directory."""
@@ -558,7 +572,9 @@ class MemoryFiles:
     def set_mode(self, path: str, mode: int) -> None:
         """Change the permissions of a file or directory."""
         files, name = self._owned(path)
-        files.permissions[name] = self.user.after_chmod(self.permissions_of(path), mode)
+        # Root changes the files of other users, so its chmod does not reveal an unknown owner.
+        before = self.permissions_of(path) if self.user.uid else self._permissions_at(path)
+        files.permissions[name] = self.user.after_chmod(before, mode)
 
     def owner_of(self, path: str) -> tuple[int, int]:
         """The numbers of its user and group."""

@@ -29,6 +29,8 @@ _ALWAYS_THERE: Final = (
 )  # fmt: skip
 # The directories in which the node itself creates files.
 _SYSTEM: Final = ("/etc/", "/opt/cni/", "/root/", "/run/", "/var/lib/kubelet/", "/var/run/")
+# The modes of those among ``_ALWAYS_THERE`` whose files are all written by users.
+_FOR_USERS: Final = {"/home": 0o755, "/srv": 0o755, "/tmp": 0o1777}
 _KINDS: Final = {"Directory": "directory", "File": "file"}
 
 
@@ -70,8 +72,9 @@ class HostFiles(MemoryFiles):
         self._files = _Table(self)
         self._directories = _Nothing()
         self.permissions = StoredPermissions(root, self._base)
-        if self._base == "/tmp":
-            self.directory_mode = 0o1777
+        if self._base in _FOR_USERS:
+            self.open_unrecorded()
+            self.directory_mode, self.directory_owner = _FOR_USERS[self._base], 0
         elif self._base not in _ALWAYS_THERE and not self._base.startswith(_SYSTEM):
             self.open_unrecorded()
 

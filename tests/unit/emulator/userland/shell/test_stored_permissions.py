@@ -13,6 +13,7 @@ from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.shell.host_files import HostFiles
 from podwire.emulator.userland.shell.kept_files import KeptFiles
+from tests.unit.emulator.userland.shell.test_large_files import sh
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -64,3 +65,20 @@ def test_the_records_of_deleted_files_are_dropped(
     gc.collect()
     assert (tmp_path / stored_permissions.FILE_NAME).read_bytes().count(b"\n") < 10
     assert DiskFiles(tmp_path).mode_of("/kept") == 0o600
+
+
+@pytest.mark.parametrize("kind", [KeptFiles, HostFiles])
+@pytest.mark.parametrize("by_root", ["true", "chmod -R 700 /v", "mv /v/d /v/e; mv /v/e /v/d"])
+async def test_the_writer_of_files_without_a_record_keeps_an_owners_rights(
+    tmp_path: Path, kind: type[KeptFiles | HostFiles], by_root: str
+) -> None:
+    (tmp_path / "data/d").mkdir(parents=True)
+    (tmp_path / "data/d/run").write_text("echo ran")
+    (tmp_path / "data/d/key").write_text("hidden")
+    assert await sh(container(tmp_path, 1000, kind).as_user(Identity()), by_root) == (0, "", "")
+    assert DiskFiles(tmp_path).owner_of("/data/d/run") == (0, 0)
+    script = "cd /v/d; ./run; chmod +t .; mv key k; chmod 600 k; chown 1000:1000 run; touch run"
+    assert await sh(container(tmp_path, 1000, kind), script) == (0, "ran\n", "")
+    assert DiskFiles(tmp_path).owner_of("/data/d/run") == (1000, 1000)
+    with pytest.raises(PermissionError):
+        container(tmp_path, 1001, kind).read("/v/d/k")
