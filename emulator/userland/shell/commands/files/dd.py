@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import PART_BYTES, FileReader, parse_size
 from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
+    from collections.abc import AsyncIterator, Iterator, Mapping
 
 _SIZES: Final = {"bs": 512, "count": -1, "skip": 0, "seek": 0}
 _DECIMAL: Final = (" B", " kB", " MB", " GB")
@@ -45,7 +46,7 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
         else:
             raise UsageError(f"unrecognized operand '{word}'")
     began_at, size = ctx.clock.monotonic(), 0
-    shown_s = 0
+    shown_s, doing = 0, "failed to open"
     source, target = words["if"], words["of"]
     try:
         name = source
@@ -53,13 +54,15 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
         name = target
         if target:
             _prepare(ctx, target, sizes, keep="notrunc" in words["conv"])
+        name, doing = target or "standard output", "error writing"
         async for data in _blocks(reader, sizes):
             if target:
-                ctx.files.write(ctx.path(target), data, append=True)
+                for written in _append(ctx, ctx.path(target), data):
+                    size += written
             else:
                 ctx.stdout.write(data)
                 await ctx.stdout.drain()
-            size += len(data)
+                size += len(data)
             took_s = ctx.clock.monotonic() - began_at
             if words["status"] == "progress" and int(took_s) > shown_s:
                 shown_s = int(took_s)
@@ -67,9 +70,8 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
     except BrokenPipeError:
         raise
     except OSError as error:
-        doing = "writing" if size else "failed to open"
         ctx.err(f"dd: {doing} '{name}': {os_error_text(error)}\n")
-        if not size:
+        if doing == "failed to open":
             return 1
         _report(ctx, size, sizes["bs"], ctx.clock.monotonic() - began_at)
         return 1
@@ -78,6 +80,20 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
     if words["status"] != "none":
         _report(ctx, size, sizes["bs"], ctx.clock.monotonic() - began_at)
     return 0
+
+
+def _append(ctx: ShellContext, path: str, data: bytes) -> Iterator[int]:
+    """Append data, or what fits before ENOSPC is raised; yield the size of each write."""
+    try:
+        ctx.files.write(path, data, append=True)
+    except OSError as error:
+        if linux.errno_of(error) != linux.ENOSPC or len(data) == 1:
+            raise
+        half = len(data) // 2
+        yield from _append(ctx, path, data[:half])
+        yield from _append(ctx, path, data[half:])
+    else:
+        yield len(data)
 
 
 def _prepare(ctx: ShellContext, target: str, sizes: Mapping[str, int], *, keep: bool) -> None:

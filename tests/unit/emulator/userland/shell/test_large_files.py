@@ -66,6 +66,13 @@ async def test_a_large_file_travels_in_an_archive(files: MemoryFiles) -> None:
     assert files.read("/tmp/before") == files.read("/tmp/after") != b""
 
 
+async def test_dd_fills_a_volume_before_it_fails(files: MemoryFiles) -> None:
+    files.capacity = 2500
+    status, _, errors = await sh(files, "dd if=/dev/zero of=/tmp/f bs=1k count=100")
+    assert (status, files.size("/tmp/f")) == (1, 2500)
+    assert errors.startswith("dd: error writing '/tmp/f': No space left on device\n2+1 records")
+
+
 async def test_dd_reports_what_it_copied(files: MemoryFiles) -> None:
     status, _, told = await sh(files, "dd if=/dev/zero of=/tmp/f bs=1M count=2")
     assert (status, told.splitlines()[:2]) == (0, ["2+0 records in", "2+0 records out"])
@@ -82,7 +89,7 @@ async def test_a_full_file_system_is_reported(tmp_path: Path) -> None:
     files = MemoryFiles(lambda: 1.0, directories=("/tmp",), disk=tmp_path, disk_limit=4 * MIB)
     status, _, told = await sh(files, "dd if=/dev/zero of=/tmp/f bs=1M count=8")
     assert status == 1
-    assert told.startswith("dd: writing '/tmp/f': No space left on device\n")
+    assert told.startswith("dd: error writing '/tmp/f': No space left on device\n")
     assert files.size("/tmp/f") == 4 * MIB
     _, out, _ = await sh(files, "rm /tmp/f; head -c 3M /dev/zero > /tmp/g; wc -c < /tmp/g")
     assert out == f"{3 * MIB}\n"
