@@ -10,16 +10,29 @@ from __future__ import annotations
 
 import contextlib
 import signal
+import sys
 from typing import TYPE_CHECKING, Any, Final, Self
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+# The other signals that terminate a process by default, except those that report its own faults,
+# and SIGVTALRM, which ``cpu_limit`` uses.  They stop a cluster unless they have a handler.
+OTHER_SIGNALS: Final[list[int]] = [
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGALRM,
+    signal.SIGPROF,
+    signal.SIGXCPU,
+]
+if sys.platform == "linux":
+    OTHER_SIGNALS.extend((signal.SIGIO, signal.SIGPWR, signal.SIGSTKFLT))
+    OTHER_SIGNALS.extend(range(signal.SIGRTMIN, signal.SIGRTMAX + 1))
 
 
 class StopSignals:
-    """Records STOP_SIGNALS in a ``with`` block, except ignored ones, as SIGHUP is under nohup."""
+    """Records the signals in a ``with`` block, except ignored ones, as SIGHUP is under nohup."""
 
     def __init__(self) -> None:
         self.first: int | None = None
@@ -30,6 +43,9 @@ class StopSignals:
         for number in STOP_SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:
                 self.catch(number)
+        for other in OTHER_SIGNALS:
+            if signal.getsignal(other) == signal.SIG_DFL:
+                self.catch(other)
         return self
 
     def __exit__(self, *exception: object) -> None:

@@ -266,8 +266,8 @@ def test_every_network_comes_back_with_its_addresses(
         stored.podwire.podwire("down")
 
 
-@pytest.mark.thorough("SIGINT", "SIGHUP")
-@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"])
+@pytest.mark.thorough("SIGINT", "SIGHUP", "SIGALRM")
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGALRM"])
 def test_signals_to_all_processes_keep_a_new_cluster(tmp_path: Path, name: str) -> None:
     podwire = Podwire(tmp_path, f"rt{os.getpid()}")
     number = signal.Signals[name]
