@@ -264,10 +264,15 @@ def _setup_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | N
         return None
     if "sandbox" in message:
         return _sandbox_failure(pod, node, message)
+    remedy = "Create what the volume refers to"
+    # The kubelet's message for a kind of volume that is not emulated ends with the alternatives.
+    cause, _, alternatives = message.partition("; use ")
+    if alternatives:
+        remedy = f"Use {quoted(alternatives)}"
     return PodProblem(
         FindingKind.POD_VOLUME,
-        f"cannot mount a volume: {quoted(message)}",
-        f"Create what the volume refers to; see: {kubectl('describe', pod, 'pod')}",
+        f"cannot mount a volume: {quoted(cause)}",
+        f"{remedy}; see: {kubectl('describe', pod, 'pod')}",
     )
 
 

@@ -401,6 +401,15 @@ def test_a_sandbox_failure_shows_the_innermost_error(wrapper: str) -> None:
     )
 
 
+def test_the_remedy_for_a_volume_that_is_not_emulated_is_another_kind() -> None:
+    web = with_container(CREATING, ip="")
+    message = "nfs volumes are not emulated; use an emptyDir, or a claim"
+    assert problem(web, event(web, "FailedMount", message))[1:] == (
+        "cannot mount a volume: nfs volumes are not emulated",
+        f"Use an emptyDir, or a claim; see: {DESCRIBE}",
+    )
+
+
 def test_a_failed_mount_counts_only_until_the_pod_has_an_address_or_a_started_container() -> None:
     def result(web: Fields) -> tuple[str, str, str]:
         return problem(web, event(web, "FailedMount", "no such ConfigMap"))
