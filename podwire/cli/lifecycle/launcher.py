@@ -152,7 +152,8 @@ def run_cluster(
                 start, resume_text = open_for(directory, request, spec, fresh=fresh)
             if start is Start.RESUMED:
                 request = with_changed_nodes(directory.path, request)
-                spec = request.spec()
+                asked, spec = spec, request.spec()
+                resume_text += _changed_nodes_notice(asked, spec)
                 if kept:
                     resume_text += f"\nIt keeps its earlier {', '.join(kept)}."
             retention = RetentionPolicy(
@@ -184,6 +185,15 @@ def run_cluster(
         if detach:
             after_detach(signals)
         return code
+
+
+def _changed_nodes_notice(asked: ClusterSpec, resumed: ClusterSpec) -> str:
+    """Return the lines that name the nodes that were added or removed while the cluster ran."""
+    before, after = ([node.name for node in each.nodes] for each in (asked, resumed))
+    added = [name for name in after if name not in before]
+    removed = [name for name in before if name not in after]
+    text = f"\nIt keeps the added nodes: {', '.join(added)}." if added else ""
+    return text + (f"\nIt omits the removed nodes: {', '.join(removed)}." if removed else "")
 
 
 def _prepare(
