@@ -52,7 +52,7 @@ class Adoption:
 
     def __init__(self, args: argparse.Namespace) -> None:
         self._name, self._given = _given_to_node(args)
-        self._is_open: bool = args.is_open
+        self._is_open: bool | None = args.is_open
         self._directory = cluster_directory(self._name)
         self._last_read = read_settings(self._directory)
         self._stored = self._with_text(self._last_read)
@@ -238,7 +238,7 @@ def _given_to_node(args: argparse.Namespace) -> tuple[str, SharedSettings]:
         return name, given
 
 
-def _can_join(given: SharedSettings, plane: SharedSettings, *, is_open: bool) -> bool:
+def _can_join(given: SharedSettings, plane: SharedSettings, *, is_open: bool | None) -> bool:
     """Return whether a node can use its file, although the control plane has other content."""
     if given.text == plane.text or not is_stored_file(given.file, plane):
         return True
@@ -258,7 +258,7 @@ def _without_unapplied_edit(given: SharedSettings, plane: SharedSettings) -> Sha
     with contextlib.suppress(UsageError):
         ours, theirs = (parse_cluster_file(each.text) for each in (given, plane))
         if ours.pop("nodes", None) != theirs.pop("nodes", None) and ours == theirs:
-            request_with(None, plane._replace(text=given.text), is_open=False).spec()
+            request_with(None, plane._replace(text=given.text), is_open=None).spec()
             return given._replace(
                 network=given.network or plane.network,
                 ip_family=given.ip_family or plane.ip_family,

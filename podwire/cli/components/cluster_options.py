@@ -131,7 +131,7 @@ def _check_network_option(network: str | None) -> None:
         raise UsageError(f"{network_option()}: {str(error).removeprefix('network: ')}") from None
 
 
-def request_with(name: str | None, settings: SharedSettings, *, is_open: bool) -> Request:
+def request_with(name: str | None, settings: SharedSettings, *, is_open: bool | None) -> Request:
     """Return the request for a cluster with these settings."""
     return Request(
         settings.text,
@@ -146,7 +146,7 @@ def request_with(name: str | None, settings: SharedSettings, *, is_open: bool) -
     )
 
 
-def plan_with(name: str, settings: SharedSettings, *, is_open: bool) -> ClusterPlan:
+def plan_with(name: str, settings: SharedSettings, *, is_open: bool | None) -> ClusterPlan:
     """Return the plan of a cluster whose components are started one by one; writes nothing."""
     with name_file_in_errors(settings.file):
         spec = request_with(name, settings, is_open=is_open).spec()

@@ -45,7 +45,7 @@ class Resumption:
     """
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self._is_open: bool = args.is_open
+        self._is_open: bool | None = args.is_open
         # Why the cluster file's stored content is used instead of the file.
         self._file_error: UsageError | None = None
         try:

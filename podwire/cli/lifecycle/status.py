@@ -299,6 +299,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     network = (*routers, *bgp_lines(components), *_network(topology))
     for line in (*_control_plane(status["controlplane"]), *network, *services, *_lifetime(status)):
         print(printable(line))
+    if status.get("open"):
+        print("open: all users of the host can connect; to reject them, restart with --no-open")
 
 
 def _control_plane(entry: ComponentStatus) -> Iterator[str]:

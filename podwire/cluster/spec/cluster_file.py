@@ -348,9 +348,10 @@ def _addressed_spec(
 
 def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> ClusterSpec:
     """Read the fields that no address depends on.  An overridden field is still validated."""
+    open_in_file = top.boolean("open", default=False)
     spec = replace(
         spec,
-        is_open=top.boolean("open", default=False) or options.is_open,
+        is_open=open_in_file if options.is_open is None else options.is_open,
         node_names=top.choice("nodeNames", "hostname", NODE_NAMES),
         timings=read_timings(top.overridden("timings", options.timings)),
         system_pods=_has_system_pods(spec, top, options),

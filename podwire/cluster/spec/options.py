@@ -40,7 +40,7 @@ class ClusterOptions(NamedTuple):
     pod_cidr: str | None = None
     etcd_endpoints: tuple[str, ...] = ()
     etcd_access: EtcdAccess = NO_ACCESS
-    is_open: bool = False
+    is_open: bool | None = None
     dns: bool | None = None
     era: str | None = None
     rbac: bool | None = None
@@ -262,14 +262,20 @@ FLAGS: Final = {
     ),
     "is_open": Flag(
         "--open",
-        "allow other users of the host to connect to etcd and the other unauthenticated ports",
+        "allow other users of the host to connect to etcd and the other unauthenticated ports, or "
+        "reject them (default: the cluster file's, or reject them)",
+        is_negatable=True,
     ),
     "era": Flag(
         "--era",
         "emulate the node software of this period (default: the cluster file's, or modern)",
         choices=tuple(ERAS),
     ),
-    "dns": Flag("--no-dns", "do not run cluster DNS", switch_value=False),
+    "dns": Flag(
+        "--dns",
+        "run cluster DNS, or do not (default: the cluster file's, or run it)",
+        is_negatable=True,
+    ),
     "rbac": Flag(
         "--rbac",
         "enforce roles and bindings, or let every authenticated client do everything (default: the "

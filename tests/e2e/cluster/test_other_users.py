@@ -309,6 +309,7 @@ def test_a_cluster_resumed_with_open_accepts_other_users(shared: Podwire) -> Non
     node_port = shared.status()["nodes"][0]["underlay"], NODE_PORT
     wait_for("another user is served", lambda: as_nobody(functools.partial(has_page, node_port)))
     check_forwarders(shared, b"nginx")
+    assert "\nopen: all users" in shared.podwire("status").out
 
 
 @pytest.mark.parametrize("network", ["calico", "gossip", "weave"])

@@ -95,7 +95,7 @@ def _confined(request: Request, images: Mapping[str, Any]) -> Request:
         changed_nodes=(),
         etcd_endpoints=(),
         etcd_access=NO_ACCESS,
-        is_open=False,
+        is_open=None,
         kubernetes=None,
         images={**(request.images or {}), "source": BUILT_IN, "hostPaths": [], **images},
     )

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 from pathlib import Path
 
 import pytest
 
+from podwire.cli.lifecycle.up import add_flag
 from podwire.cluster.spec.options import FLAGS
 from podwire.cluster.spec.request import Request
 from podwire.cluster.spec.resumed_request import field_of, kept_flags, resuming
@@ -32,6 +34,16 @@ def test_without_options_every_setting_stays() -> None:
     ]
 
 
+@pytest.mark.parametrize("option", ["is_open", "dns", "rbac"])
+@pytest.mark.parametrize("value", [False, True])
+def test_a_flag_reverses_a_stored_switch_and_field(option: str, value: bool) -> None:
+    parser = argparse.ArgumentParser()
+    add_flag(parser, option)
+    given = Request(**vars(parser.parse_args([FLAGS[option].word(value)])))
+    stored = Request(json.dumps({field_of(option)[0]: not value}), **{option: not value})
+    assert getattr(resuming(given, stored).spec(), option) is value
+
+
 def test_an_option_changes_only_its_own_setting() -> None:
     given = Request(rbac=True, images={"source": "registry"})
     images = {"source": "registry", "unknown": "stand-in"}
@@ -42,7 +54,7 @@ def test_an_option_changes_only_its_own_setting() -> None:
     ("text", "changes"),
     [
         ("{}", {}),
-        ("{open: false, rbac: true, dns: true}", {"is_open": False, "rbac": None, "dns": None}),
+        ("{open: false, rbac: true, dns: true}", {"is_open": None, "rbac": None, "dns": None}),
         ("network: flannel", {"network": None}),
         ("network: {type: flannel}", {"network": None}),
         ("network: {podCIDR: 10.9.0.0/16}", {}),
