@@ -52,6 +52,8 @@ class FlowLog:
         self._fault = fault
         self._ownership = ownership
         self._flows: dict[tuple[Ends, bool, bool, str], SentFlow] = {}
+        # The source address and port of each TCP flow whose SYN was recorded, before any NAT.
+        self._opening: set[tuple[int, int]] = set()
         self.is_complete = True
         self.largest = 0
 
@@ -75,6 +77,8 @@ class FlowLog:
         if len(self._flows) >= MAX_FLOWS:
             self.is_complete = False
             return
+        if is_new and ends.proto == TCP and ends.server == ends.dialed:
+            self._opening.add((packet.src, packet.sport))
         has_ports = ends.proto in _PROTOCOLS
         self._flows[key] = {
             "protocol": _PROTOCOLS.get(ends.proto, "ICMP"),
@@ -92,6 +96,14 @@ class FlowLog:
             "forward": self._applies(ends.client, ends.server),
             "backward": self._applies(ends.server, ends.client),
         }
+
+    def completes_handshake(self, packet: Packet) -> bool:
+        """Return True once for a packet after a recorded SYN, which reveals a Service's server."""
+        source = packet.src, packet.sport
+        if packet.proto != TCP or source not in self._opening or _may_open_connection(packet):
+            return False
+        self._opening.remove(source)
+        return True
 
     def _applies(self, sender: int, receiver: int) -> bool:
         fault, source, destination = self._fault, self._targets(sender), self._targets(receiver)

@@ -288,7 +288,11 @@ class FaultMeter:
         if not idle or not ip.has_header(data) or ip.is_later_fragment(data):
             return
         packet, ownership = Packet(data), self.ownership
-        idle = [each for each in idle if each.activity.includes(packet)]
+        idle = [
+            each
+            for each in idle
+            if each.activity.includes(packet) or each.flows.completes_handshake(packet)
+        ]
         ends = ownership.ends_of(packet) if idle else None
         if ends is None:
             return
