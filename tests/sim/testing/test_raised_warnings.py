@@ -14,14 +14,10 @@ pytestmark = [
 
 
 async def test_the_whole_manifest_is_applied(podwire_cluster: Cluster) -> None:
-    policy = {
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "NetworkPolicy",
-        "metadata": {"name": "deny"},
-        "spec": {"podSelector": {}},
-    }
-    with pytest.raises(PodwireWarning, match="networkpolicies/deny: "):
-        await podwire_cluster.apply([policy, pod("web")])
+    doubtful = pod("twice")
+    doubtful["spec"]["containers"][0]["env"] = [{"name": "A", "value": each} for each in "12"]
+    with pytest.raises(PodwireWarning, match="pods/twice: "):
+        await podwire_cluster.apply([doubtful, pod("web")])
     assert await podwire_cluster.get("pod/web")
 
 
