@@ -25,10 +25,6 @@ class Permissions(NamedTuple):
     gid: int = 0
     is_dir: bool = False
 
-    def seen_by(self, uid: int) -> Permissions:
-        """Return the permissions with this user in the place of an unknown owner."""
-        return self._replace(uid=uid) if self.uid == UNKNOWN_OWNER else self
-
     def shared_with(self, gid: int, *, is_writable: bool) -> Permissions:
         """Return the permissions after the kubelet has applied ``fsGroup``."""
         bits = 0o660 if is_writable else 0o440
@@ -69,6 +65,10 @@ class Identity(NamedTuple):
             return file.is_dir or not wanted & EXECUTE or bool(file.mode & 0o111)
         is_reading = not wanted & WRITE if file.is_dir else wanted == READ
         return is_reading and "DAC_READ_SEARCH" in self.capabilities
+
+    def view_of(self, file: Permissions) -> Permissions:
+        """Return the permissions with this user in the place of an unknown owner."""
+        return file._replace(uid=self.uid) if file.uid == UNKNOWN_OWNER else file
 
     def owns(self, file: Permissions) -> bool:
         """Return whether it may change the mode and the times."""

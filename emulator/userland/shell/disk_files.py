@@ -235,7 +235,7 @@ class DiskFiles:
     def owner_of(self, path: str) -> tuple[int, int]:
         """The numbers of its user and group."""
         recorded = self._permissions.get(normalize(path))
-        return (0, 0) if recorded is None else (recorded.seen_by(ROOT.uid).uid, recorded.gid)
+        return (0, 0) if recorded is None else (ROOT.view_of(recorded).uid, recorded.gid)
 
     def set_owner(self, path: str, owner: tuple[int, int]) -> None:
         """Give it to another user and group."""

@@ -479,7 +479,7 @@ class MemoryFiles:
     def permissions_of(self, path: str) -> Permissions:
         """Return the mode and owner of a file or directory; an unknown owner is the user."""
         found = self._permissions_at(path)
-        return found if self._is_renaming else found.seen_by(self.user.uid)
+        return found if self._is_renaming else self.user.view_of(found)
 
     def _permissions_at(self, path: str) -> Permissions:
         files, name, _ = self._find(path)
