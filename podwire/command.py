@@ -70,7 +70,7 @@ def run_and_exit() -> NoReturn:
     try:
         sys.stdout.flush()
         sys.stderr.flush()
-    except (OSError, ValueError, AttributeError):  # closed: Python has its own way to end then
+    except OSError, ValueError, AttributeError:  # closed: Python has its own way to end then
         sys.exit(code)
     os._exit(code)
 

@@ -84,7 +84,7 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 
 
 @pytest.hookimpl(hookwrapper=True, trylast=True)
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, Any, None]:
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, Any]:
     """Give a test its event loop and its seed."""
     with phases.calling(pyfuncitem):
         outcome = yield
@@ -109,7 +109,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, Any]:
     """Add the state of the cluster to the report of a failure, and end a test after teardown."""
     if call.when == "teardown" and call.excinfo is not None:
         phases.reject_unused(call.excinfo.value)

@@ -157,7 +157,7 @@ class _InsideClient(RestClient):
         field_selector: str = "",
         timeout_s: int = 300,
         bookmarks: bool = True,
-    ) -> AsyncGenerator[AsyncIterator[WatchBatch], None]:
+    ) -> AsyncGenerator[AsyncIterator[WatchBatch]]:
         """See RestClient; the only bookmark comes at the end."""
         if self._aggregation.find(resource.group, resource.version) is not None:
             async with super().watch(
@@ -190,7 +190,7 @@ class _InsideClient(RestClient):
 
     async def _events(
         self, watcher: Watcher, resource: ResourceType, known: Sequence[Entry], ends_at: float
-    ) -> AsyncGenerator[WatchBatch, None]:
+    ) -> AsyncGenerator[WatchBatch]:
         if known:
             with _failures():
                 batch = [WatchEvent("ADDED", _shown(resource, entry)) for entry in known]

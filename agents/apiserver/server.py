@@ -173,7 +173,7 @@ class ApiServer:
                 "exceeded max depth: an object in the request or in its response is nested deeper"
             )
             response = self.failure(bad_request(f"{text} than this server supports"))
-        except (ConnectionError, asyncio.CancelledError):
+        except ConnectionError, asyncio.CancelledError:
             raise
         except Exception as error:
             response = self.failure(self._unexpected(request, error))

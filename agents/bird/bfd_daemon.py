@@ -137,7 +137,7 @@ class BfdDaemon(BfdSessions):
             while True:
                 try:
                     data, ancillary, _, address = listener.recvmsg(_PACKET, 64)
-                except (BlockingIOError, InterruptedError):
+                except BlockingIOError, InterruptedError:
                     break
                 except OSError as error:
                     # An ICMP error of something sent earlier.

@@ -84,7 +84,7 @@ class _Screening(asyncio.Protocol):
             return 0
         try:
             return Open.parse(self._data[HEADER_SIZE : self._length]).true_as
-        except (BgpPeerError, IndexError):
+        except BgpPeerError, IndexError:
             return 0
 
     def _decide(self) -> None:

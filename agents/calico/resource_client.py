@@ -190,7 +190,7 @@ class ResourceClient:
                     continue
             try:
                 return await self.update(_merge(old, resource, keep_labels=keep_labels))
-            except (UpdateConflictError, DoesNotExistError):
+            except UpdateConflictError, DoesNotExistError:
                 if pinned:
                     raise
         raise UpdateConflictError(_label_of(resource))

@@ -166,7 +166,7 @@ class CniRuntime:
         """Describe a file other than the pod network's that is first, or has connected a pod."""
         try:
             first = self._conf()
-        except (CniError, OSError):
+        except CniError, OSError:
             return None
         chains = [each for each in self._chains.values() if not self._has_network(each.call.conf)]
         used = (first, *(each.call.conf for each in chains))
@@ -241,7 +241,7 @@ class CniRuntime:
                 raise CniError(message, self._last_with_result(conf))
             if chain.is_stored:
                 self._store.save(chain)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             # If the pod network's own plugin has failed, it has already cleaned up.
             await self._abandon(chain, with_network=has_network)
             raise
@@ -332,7 +332,7 @@ class CniRuntime:
             return False
         try:
             current = self._conf()
-        except (CniError, OSError):
+        except CniError, OSError:
             return False  # The damaged file may still list it.
         return current is None or plugin_type not in current.types
 

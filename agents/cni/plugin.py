@@ -150,7 +150,7 @@ class NodeCni:
             for lease in leases if delegate.get("ipMasq") else ():
                 ip, subnet = format_ip(lease.ip), str(lease.range.subnet)
                 masquerade.set_up(self._kernel.root, delegate["name"], container_id, ip, subnet)
-        except (CniError, UsageError):
+        except CniError, UsageError:
             ipam.delete(container_id, ifname)
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(saved)
@@ -210,7 +210,7 @@ class NodeCni:
         """
         try:
             names = os.listdir(f"{self._root_text}/var/lib/cni/flannel")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return ()
         # A name with a dot is that of a record whose writer was killed.
         dead = sorted(name for name in {*names}.difference(live) if not name.startswith("."))

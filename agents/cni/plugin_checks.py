@@ -54,7 +54,7 @@ def _subnets(ipam: Any) -> list[str]:
     try:
         ranges = [ipam, *(each for ranges in ipam.get("ranges") or () for each in ranges)]
         return [str(each["subnet"]) for each in ranges if each.get("subnet")]
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return []
 
 

@@ -64,7 +64,7 @@ async def _http(request: HttpGet, node: StackNetwork, version: str) -> str:
         except ssl.SSLError:
             # A server without TLS gets the request as it understands it.
             await request._replace(scheme="http").send(node, "kube-lifecycle", version)
-    except (EmptyReplyError, BadReplyError, ShortBodyError):
+    except EmptyReplyError, BadReplyError, ShortBodyError:
         return f'Get "{request.url}": EOF'
     except RedirectError as error:
         return f'Get "{request.url}": {error}'

@@ -258,7 +258,7 @@ def last_line(log: ContainerLog) -> tuple[str, float]:
             (line for line in lines if line[0].strip()), key=lambda line: _is_continuation(line[0])
         )
         written = datetime.datetime.fromisoformat(entry.partition(b" ")[0].decode())
-    except (OSError, ValueError):  # it is missing, empty or damaged
+    except OSError, ValueError:  # it is missing, empty or damaged
         return "", 0.0
     return text.strip()[:MAX_LAST_LINE_BYTES].decode(errors="replace"), written.timestamp()
 
@@ -282,7 +282,7 @@ def _read(path: str) -> bytes:
 def _names(directory: str) -> list[str]:
     try:
         return os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 

@@ -61,7 +61,7 @@ async def _http(
     try:
         async with asyncio.timeout(probe.timeout_s):
             status = await request.send(node, "kube-probe", version)
-    except (EmptyReplyError, BadReplyError, ShortBodyError):
+    except EmptyReplyError, BadReplyError, ShortBodyError:
         return ProbeResult(False, f'Get "{url}": EOF')
     except RedirectError as error:
         return ProbeResult(False, f'Get "{url}": {error}')

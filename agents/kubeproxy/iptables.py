@@ -184,7 +184,7 @@ class IptablesProxier(Proxier):
         tables = self._netfilter.tables
         now = [tables[table].present[chain].rules if table in tables else None
                for table, chain in writer.places]  # fmt: skip
-        if self._jumps_seen and all(map(operator.is_, now, self._jumps_seen)):
+        if self._jumps_seen and all(map(operator.is_, now, self._jumps_seen, strict=False)):
             return ()
         missing = missing_jumps(writer.jumps, self._read_chain)
         self._jumps_seen = [] if missing else now

@@ -97,7 +97,7 @@ class NodeCommands:
         self._tools = tools
         self._make_context = make_context
 
-    async def exec(self, call: Call) -> AsyncGenerator[ExecOutput, None]:
+    async def exec(self, call: Call) -> AsyncGenerator[ExecOutput]:
         """Serve ``NodeClient.exec``."""
         argv = call.param("argv", list)
         style = call.param("style", str, "")

@@ -36,7 +36,7 @@ async def _has_dns(client: RestClient) -> bool:
     try:
         deployment = await client.get(DEPLOYMENTS, NAMESPACE, DNS)
         pods = await client.list(PODS, NAMESPACE, label_selector="k8s-app=kube-dns")
-    except (ApiError, ApiUnreachableError):
+    except ApiError, ApiUnreachableError:
         return False
     placed = [pod for pod in pods.items if pod["spec"].get("nodeName")]
     return len(placed) >= int(deployment["spec"].get("replicas", 1))

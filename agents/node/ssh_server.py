@@ -60,7 +60,7 @@ class SshServer:
         writer.write(BANNER)
         try:
             first = await reader.readline()
-        except (ValueError, ConnectionError):
+        except ValueError, ConnectionError:
             first = b""
         if first.startswith(b"SSH-"):
             await self._control.accept(reader, writer)
@@ -69,7 +69,7 @@ class SshServer:
             writer.write(b"Protocol mismatch.\r\n")
         writer.close()
 
-    async def _exec(self, call: Call) -> AsyncGenerator[Any, None]:
+    async def _exec(self, call: Call) -> AsyncGenerator[Any]:
         is_known = call.param("user", str, "") in ("", self._user)
         if not is_known or not hmac.compare_digest(call.param("key", str, ""), self._key):
             raise UsageError("Permission denied (publickey).")

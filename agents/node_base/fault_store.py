@@ -114,7 +114,7 @@ async def send_to(
         except UsageError as error:
             if is_connected:
                 raise UsageError(f"{address} rejects the faults: {error}") from None
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             pass
         return []
 

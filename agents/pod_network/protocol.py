@@ -93,7 +93,7 @@ class ProtocolReport:
         # In the first snapshot and after a full batch, the time and cause of changes are unknown.
         self._is_behind = True
 
-    async def batches(self, daemon: str, gate: Gate) -> AsyncGenerator[list[ProtocolEvent], None]:
+    async def batches(self, daemon: str, gate: Gate) -> AsyncGenerator[list[ProtocolEvent]]:
         """Yield a snapshot, and then the events of each interval."""
         self.add("reset", routine=True)
         last = ""

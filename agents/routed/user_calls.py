@@ -8,7 +8,7 @@ import math
 import os
 import sys
 import traceback
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.cpu_limit import CpuLimitError, call_with_cpu_limit
 from podwire.emulator.base.error_location import place_in
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
-_T = TypeVar("_T")
 
 # Shortest paths over the largest graph take milliseconds, so such a call is probably endless.
 SLOW_CALL_CPU_S: Final = 3.0
@@ -31,7 +30,7 @@ class EndlessLoopError(UsageError):
     """The user's code was interrupted; the traceback has its line."""
 
 
-def call_user_code(function: Callable[[], _T], cpu_s: float | None = None) -> _T:
+def call_user_code[T](function: Callable[[], T], cpu_s: float | None = None) -> T:
     """Call a function with a limit on its CPU time, by default the user's; this can raise anything.
 
     It prints to standard error, because standard output has the command's result, such as JSON.

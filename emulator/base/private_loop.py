@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
-T = TypeVar("T")
 
-
-def run_on_private_loop(main: Coroutine[Any, Any, T]) -> T:
+def run_on_private_loop[T](main: Coroutine[Any, Any, T]) -> T:
     """Like ``asyncio.run``, which would unset the current event loop of the thread."""
     __tracebackhide__ = True
     # With a factory, a runner leaves that loop alone.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.flags import is_flag, split_flag
@@ -38,7 +38,7 @@ ACCEPTED: Final = Fixed("")
 UNKNOWN: Final = Fixed("Podwire does not know it")
 USUAL_LOG: Final = "the log keeps its usual detail and format"
 # By name; a name that ends in "*" covers the names that begin with it and have no entry.
-Table: TypeAlias = Mapping[str, Fixed]
+type Table = Mapping[str, Fixed]
 
 
 def each_of(names: str, entry: Fixed = ACCEPTED) -> dict[str, Fixed]:

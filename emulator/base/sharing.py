@@ -12,12 +12,11 @@ So results are remembered only while a simulated loop is open.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-F = TypeVar("F", bound="Callable[..., Any]")
 
 # The results that each function remembers: several for each of the 1,000 nodes that a process can
 # have.  A result that is forgotten is computed again, and only shared by fewer nodes.
@@ -29,17 +28,17 @@ _users: Final[list[None]] = []
 _clear_functions: Final[list[Callable[[], None]]] = []
 
 
-def shared(function: F) -> F:
+def shared[F: "Callable[..., Any]"](function: F) -> F:
     """Share the results of a pure function; its positional arguments and results are immutable."""
     return _remembered(function, MAX_SHARED)
 
 
-def shared_by_cluster(function: F) -> F:
+def shared_by_cluster[F: "Callable[..., Any]"](function: F) -> F:
     """Like ``shared``, for a function with one large result for a whole cluster."""
     return _remembered(function, MAX_SHARED_BY_CLUSTER)
 
 
-def _remembered(function: F, limit: int) -> F:
+def _remembered[F: "Callable[..., Any]"](function: F, limit: int) -> F:
     remembering = functools.lru_cache(limit)(function)
     _clear_functions.append(remembering.cache_clear)
 

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.clock import thread_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
 
-_T = TypeVar("_T")
 
 # Shorter steps are not looked at any closer, and others are measured with this error at most.
 FINE_S: Final = 0.01
@@ -47,17 +46,17 @@ class StepClock:
         return took_s if took_s < FINE_S else min(took_s, self._used() - self._used_s)
 
 
-class Measured(Generic[_T]):
+class Measured[T]:
     """Awaits a coroutine in its place; ``longest_s`` is its longest stall of the event loop."""
 
     __slots__ = ("_clock", "_work", "longest_s")
 
-    def __init__(self, work: Coroutine[Any, Any, _T], clock: StepClock) -> None:
+    def __init__(self, work: Coroutine[Any, Any, T], clock: StepClock) -> None:
         self._work = work
         self._clock = clock
         self.longest_s = 0.0
 
-    def __await__(self) -> Generator[Any, Any, _T]:
+    def __await__(self) -> Generator[Any, Any, T]:
         """Run the coroutine, and measure each step."""
         steps = self._work.__await__()
         sent: Any = None
@@ -67,7 +66,7 @@ class Measured(Generic[_T]):
             try:
                 awaited = steps.send(sent) if thrown is None else steps.throw(thrown)
             except StopIteration as end:
-                result: _T = end.value
+                result: T = end.value
                 return result
             finally:
                 took_s = self._clock.took(began)

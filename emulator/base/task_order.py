@@ -19,13 +19,12 @@ import asyncio
 import functools
 import importlib
 import sys
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     import selectors
     from collections.abc import Awaitable
 
-T = TypeVar("T")
 
 # These compare ``sys.version_info`` whenever they start a task; aiohttp has no setting for it.
 _EAGER_MODULES: Final = ("client_reqrep", "client_ws", "connector", "web_protocol", "web_ws")
@@ -45,7 +44,7 @@ class PortableOrderLoop(asyncio.SelectorEventLoop):
         return True
 
 
-async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
+async def wait_for[T](awaitable: Awaitable[T], timeout: float | None) -> T:
     """Like ``asyncio.wait_for``, for code that may run in a simulated cluster."""
     if not _is_portable():
         return await asyncio.tasks.wait_for(awaitable, timeout)

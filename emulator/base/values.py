@@ -13,16 +13,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field, fields
 from operator import attrgetter
 from reprlib import recursive_repr
-from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
+from typing import TYPE_CHECKING, Any, dataclass_transform
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
-
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def value_class(cls: type[T]) -> type[T]:
+def value_class[T](cls: type[T]) -> type[T]:
     """Return a dataclass with slots; methods that the class defines itself are kept."""
     # The browser has no docstrings, and ``dataclass`` is slow to derive one from the signature.
     cls.__doc__ = cls.__doc__ or cls.__name__

@@ -10,9 +10,7 @@ from podwire.emulator.base import task_order
 if TYPE_CHECKING:
     import socket
     from collections.abc import Awaitable, Coroutine
-    from typing import Any, TypeVar
-
-    T = TypeVar("T")
+    from typing import Any
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
@@ -25,7 +23,7 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
     return True
 
 
-def shielded(work: Awaitable[T]) -> asyncio.Future[T]:
+def shielded[T](work: Awaitable[T]) -> asyncio.Future[T]:
     """Return a future for the result of ``work``, which continues if that future is cancelled.
 
     Since Python 3.14, ``asyncio.shield`` logs a later exception even if another waiter handles it.

@@ -32,7 +32,7 @@ class WatchedProcess:
                 self._descriptor = _pidfd_open(pid)
             except ProcessLookupError:
                 self._ended = True
-            except (OSError, ImportError):
+            except OSError, ImportError:
                 pass  # an old kernel, a sandbox that forbids it, or a Python without ctypes
 
     def has_ended(self) -> bool:

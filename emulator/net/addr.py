@@ -42,7 +42,7 @@ def parse_ip(text: str) -> Addr:
     try:
         a, b, c, d = parts
         return Addr(_OCTETS[a] << 24 | _OCTETS[b] << 16 | _OCTETS[c] << 8 | _OCTETS[d])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         odd = next((part for part in parts if part not in _OCTETS), "")
     has_zero = len(parts) == 4 and len(odd) <= 3 and odd and (odd.lstrip("0") or "0") in _OCTETS
     why = f"leading zero in {odd!r}" if has_zero else "expected a.b.c.d"

@@ -170,7 +170,7 @@ def load(database: bbolt.Database, engine: Engine, name: str) -> None:
             users=[User.parse(data) for _, data in database.bucket(b"authUsers")],
             roles=[Role.parse(data) for _, data in database.bucket(b"authRoles")],
         )
-    except (DecodeError, UnicodeDecodeError):
+    except DecodeError, UnicodeDecodeError:
         raise CorruptionError(f"{name}: a user or role cannot be read") from None
     engine.raft_term = max(engine.raft_term, int.from_bytes(meta.get(b"term", b"")[:8], "big"))
     index = int.from_bytes(meta.get(b"consistent_index", b"")[:8], "big")

@@ -11,7 +11,7 @@ client/v3/concurrency/{session,mutex,election,key}.go.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.etcd.core.errors import Code, EtcdError
 from podwire.etcd.core.pb import kv_pb2
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
     from google.protobuf.message import Message
 
-    Effect: TypeAlias = "Message | Watch | NextBatch | Emit"
+    type Effect = "Message | Watch | NextBatch | Emit"
     # What comes back depends on the effect: a response message, a WatchResponse, or nothing.
-    Recipe: TypeAlias = Generator[Effect, Any, Message]
+    type Recipe = Generator[Effect, Any, Message]
 
 # TTL of the lease for a caller without one (concurrency/session.go defaultSessionTTL).
 SESSION_TTL_S = 60
@@ -89,7 +89,7 @@ def _session(lease_id: int) -> Generator[Effect, Any, int]:
     return granted.ID
 
 
-def _wait_for_deletion(prefix: bytes, upto: int) -> Generator[Effect, Any, None]:
+def _wait_for_deletion(prefix: bytes, upto: int) -> Generator[Effect, Any]:
     """Wait until no key of the prefix created at or before a revision is left."""
     request = _top_created(prefix, pb.RangeRequest.DESCEND)
     request.max_create_revision = upto
@@ -129,7 +129,7 @@ def lock_lock(request: lock.LockRequest) -> Recipe:
         return lock.LockResponse(header=acquired.header, key=key)
     try:
         yield from _wait_for_deletion(prefix, my_revision - 1)
-    except (ClientGoneError, EtcdError):
+    except ClientGoneError, EtcdError:
         yield pb.DeleteRangeRequest(key=key)
         raise
     found = yield pb.RangeRequest(key=key)

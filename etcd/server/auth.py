@@ -285,7 +285,7 @@ class AuthService:
         else:
             try:
                 hashed = base64.b64decode(request.hashedPassword, validate=True)
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 raise EtcdError(*errors.NO_PASSWORD_USER) from None
         auth.user_change_password(request.name, hashed)
         self._tokens.invalidate(request.name)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.etcd.server.member import Member
     from podwire.etcd.server.streams import Reply, StreamCall
 
-    Slices = Generator[bool | None, None, None]
+    Slices = Generator[bool | None]
 
 # etcd's snapshotSendBufferSize (server/etcdserver/api/v3rpc/maintenance.go).
 SNAPSHOT_BLOB_BYTES = 32 * 1024

@@ -67,7 +67,7 @@ class RecipeCall:
             try:
                 self._run_cleanup(run, run.throw(recipes.ClientGoneError()))
                 self._member.schedule_flush()
-            except (recipes.ClientGoneError, EtcdError, StopIteration):
+            except recipes.ClientGoneError, EtcdError, StopIteration:
                 # The key was not created yet, or is already deleted with its lease.
                 pass
 

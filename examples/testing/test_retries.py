@@ -21,7 +21,7 @@ async def fetch(http: aiohttp.ClientSession, url: str, *, tries: int) -> dict[st
                 if response.status == 200:
                     found: dict[str, int] = await response.json()
                     return found
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             if not left:
                 raise
     raise RuntimeError(f"{url} was busy {tries} times")

@@ -96,7 +96,7 @@ def earliest_time(text: str, now: float) -> float:
         return now - seconds
     try:
         return datetime.datetime.fromisoformat(text).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise UsageError(
             f"--since: expected a duration such as 10m or a time such as 2026-03-01T14:30, got "
             f"{text!r}"

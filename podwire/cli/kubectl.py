@@ -106,7 +106,7 @@ def _caller() -> _Caller | None:
     try:
         cluster, arguments, programs = json.loads(text)
         return _Caller(str(cluster), str(arguments), list(programs))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise UsageError(f"{CALLER_VARIABLE} is reserved for 'podwire kubectl': unset it") from None
 
 

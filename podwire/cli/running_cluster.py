@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import re
 import time
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cli.selection import add_name_option as add_name_option
 from podwire.cluster.client import status
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
-T = TypeVar("T")
 # How often the status is read after a connection has ended: on a busy host, it shows a loss late.
 DISCONNECTED_ATTEMPTS = 8
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
@@ -95,6 +94,6 @@ async def node_socket(args: argparse.Namespace, node: str, *, hint: str = "") ->
     return await status.node_socket(args.name, node, hint=hint)
 
 
-def run_async(main: Coroutine[Any, Any, T]) -> T:
+def run_async[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a subcommand's coroutine."""
     return asyncio.run(main)

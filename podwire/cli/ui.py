@@ -175,7 +175,7 @@ async def _cluster_started(args: argparse.Namespace) -> None:
 async def _responds(args: argparse.Namespace) -> bool:
     try:
         await fetch_status(args)
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return False
     return True
 

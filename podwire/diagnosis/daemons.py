@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.diagnosis.core.journal.daemon_journal import journal_for_nodes
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
 
-T = TypeVar("T")
 
 # The attempts come in the order of their importance, so the last questions are left out.
 MAX_QUESTIONS: Final = 96
@@ -141,7 +140,7 @@ def _machines_for(question: Question, evidence: Evidence) -> list[str]:
     return responding[:MAX_MACHINES_ASKED]
 
 
-async def ask_machine(
+async def ask_machine[T](
     name: str,
     status: ClusterStatus,
     transport: Connector,

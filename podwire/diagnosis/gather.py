@@ -11,7 +11,7 @@ import contextlib
 import sys
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.cluster.client.status import (
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import ObjectList, RestClient
 
-T = TypeVar("T")
 
 # A node or the API server counts as silent after HANGING_AFTER_S, plus this for each machine.
 TIMEOUT_PER_MACHINE_S: Final = 0.05
@@ -309,7 +308,7 @@ async def _read_api(
         return _ApiState({}, error=str(error))
 
 
-async def _limited(connections: asyncio.Semaphore, read: Callable[[], Awaitable[T]]) -> T:
+async def _limited[T](connections: asyncio.Semaphore, read: Callable[[], Awaitable[T]]) -> T:
     async with connections:
         return await read()
 

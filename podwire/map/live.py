@@ -80,9 +80,7 @@ class LiveMap:
     def _events(self) -> events.EventLog:
         return events.EventLog()
 
-    async def frames(
-        self, view: View, overlay: Overlay | None = None
-    ) -> AsyncGenerator[Json, None]:
+    async def frames(self, view: View, overlay: Overlay | None = None) -> AsyncGenerator[Json]:
         """Yield a frame immediately, and then whenever it changes; a slow reader skips frames.
 
         Raises ``PodwireError`` if the cluster's status is unavailable at the start.
@@ -137,7 +135,7 @@ class LiveMap:
             self._task.cancel()
             await asyncio.wait([self._task])
 
-    async def _observations(self, selected: str) -> AsyncGenerator[Observation, None]:
+    async def _observations(self, selected: str) -> AsyncGenerator[Observation]:
         """Register a viewer, and yield the newest observation after each poll."""
         features.load("map")  # or the poller would take the imports for the cost of a frame
         woken = asyncio.Event()

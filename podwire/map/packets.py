@@ -67,7 +67,7 @@ class PacketStream:
         except ValueError as error:
             raise UsageError(str(error)) from None
 
-    async def lines(self) -> AsyncGenerator[Json, None]:
+    async def lines(self) -> AsyncGenerator[Json]:
         """Yield the stream's lines, which docs/status.md describes."""
         point = self._point
         while True:
@@ -78,13 +78,13 @@ class PacketStream:
                 problem = f"{point.interface} was removed"
             except UsageError as error:
                 problem = str(error)
-            except (PodwireError, OSError):
+            except PodwireError, OSError:
                 # Without the reason, which a lesson hides.
                 problem = f"{point.machine} does not respond"
             yield {"problem": problem}
             await asyncio.sleep(RETRY_S)
 
-    async def _capture(self, status: ClusterStatus) -> AsyncGenerator[Json, None]:
+    async def _capture(self, status: ClusterStatus) -> AsyncGenerator[Json]:
         point = self._point
         machines = {machine["name"]: machine for machine in machines_of(status)}
         topology = Topology.from_json(status["topology"])
@@ -112,7 +112,7 @@ class PacketStream:
             self._named_from, self._names = evidence, names_by_address(evidence)
         return self._names
 
-    async def _next_chunk(self, chunks: AsyncGenerator[CaptureChunk, None]) -> CaptureChunk | None:
+    async def _next_chunk(self, chunks: AsyncGenerator[CaptureChunk]) -> CaptureChunk | None:
         """Return None at the end; raises PodwireError if the machine is down.
 
         A machine that hangs or has no power keeps its connection open, and looks like an idle one.

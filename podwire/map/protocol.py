@@ -81,7 +81,7 @@ class ProtocolStream:
         self._responded: set[str] = set()
         self._lateness = Lateness()
 
-    async def lines(self, wanted: Collection[str] = ()) -> AsyncGenerator[Json, None]:
+    async def lines(self, wanted: Collection[str] = ()) -> AsyncGenerator[Json]:
         """Yield the stream's lines; the ``wanted`` nodes are the first to get places on the ring.
 
         Raises UsageError if the pod network has no protocol view, or a wanted node does not exist.

@@ -6,7 +6,7 @@ import contextlib
 import functools
 import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.event_loop import running_loop, warn_if_frozen
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from podwire.testing.journal import Journal
 
 T = TypeVar("T")
-P = ParamSpec("P")
 
 # The remedies in the messages of code that is shared with the command line, and their replacements.
 _REMEDIES: Final = {
@@ -131,7 +130,7 @@ class SyncBlock(AbstractContextManager[T]):
         return self._manager.__exit__(*exc)
 
 
-def block(
+def block[**P, T](
     method: Callable[P, AbstractAsyncContextManager[T]],
 ) -> Callable[P, AbstractAsyncContextManager[T]]:
     """Decorate a method of Cluster that returns a context manager."""
@@ -145,7 +144,7 @@ def block(
     return made
 
 
-def fault(
+def fault[**P, T](
     method: Callable[P, AbstractAsyncContextManager[T]],
 ) -> Callable[P, AbstractAsyncContextManager[T]]:
     """The same for faults: they are over when a test's report is made, so its error names them."""

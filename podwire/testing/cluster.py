@@ -175,6 +175,6 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
             async with contextlib.aclosing(source):
                 async for event in source:
                     yield event
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             if not self._is_stopping:
                 raise

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import inspect
 import time
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.unawaited import rejecting_unawaited
@@ -14,7 +14,6 @@ from podwire.testing.unawaited import rejecting_unawaited
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
-T = TypeVar("T")
 
 # A pause is this part of the time waited so far, so that a short wait ends promptly, and a wait of
 # many virtual minutes needs few reads.
@@ -36,7 +35,7 @@ def pause_after(waited_s: float) -> float:
     return min(max(waited_s * PAUSE_FRACTION, MIN_PAUSE_S), MAX_PAUSE_S)
 
 
-async def poll(
+async def poll[T](
     read: Callable[[], Awaitable[T] | T], predicate: Callable[[T], object], timeout_s: float
 ) -> T:
     """Return the first value of ``read`` that satisfies ``predicate``; see ``Cluster.until``."""
@@ -64,7 +63,9 @@ async def poll(
         raise _timeout_error(timeout_s, last) from None
 
 
-def poll_blocking(read: Callable[[], T], predicate: Callable[[T], object], timeout_s: float) -> T:
+def poll_blocking[T](
+    read: Callable[[], T], predicate: Callable[[T], object], timeout_s: float
+) -> T:
     """Like ``poll``, but in the caller's thread, where ``read`` can use a ``SyncCluster``."""
     __tracebackhide__ = True
     _check_arguments(read, predicate, timeout_s)
@@ -94,11 +95,11 @@ def _noting(value: object) -> Generator[None]:
         raise
 
 
-async def _awaited(result: Awaitable[T] | T) -> T:
+async def _awaited[T](result: Awaitable[T] | T) -> T:
     return cast("T", await result if inspect.isawaitable(result) else result)
 
 
-def _not_awaitable(result: T) -> T:
+def _not_awaitable[T](result: T) -> T:
     """Reject an awaitable, which would count as true without ever running."""
     if inspect.isawaitable(result):
         _discard(result)

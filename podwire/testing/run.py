@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.private_loop import run_on_private_loop
@@ -14,10 +14,8 @@ if TYPE_CHECKING:
     import datetime
     from collections.abc import Callable, Coroutine
 
-T = TypeVar("T")
 
-
-def run(
+def run[T](
     main: Callable[[], Coroutine[Any, Any, T]],
     *,
     time: Literal["real", "virtual"] = "real",

@@ -228,15 +228,15 @@ class SyncCluster(SyncMethods):
         return self._do(ask())
 
 
-async def _next(stream: AsyncGenerator[T]) -> T | None:
+async def _next[T](stream: AsyncGenerator[T]) -> T | None:
     return await anext(stream, None)
 
 
-async def _close(stream: AsyncGenerator[T]) -> None:
+async def _close[T](stream: AsyncGenerator[T]) -> None:
     await stream.aclose()
 
 
-async def _enter(
+async def _enter[T](
     make: Callable[[], AbstractAsyncContextManager[T]],
 ) -> tuple[AbstractAsyncContextManager[T], T]:
     manager = make()

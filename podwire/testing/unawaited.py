@@ -223,7 +223,7 @@ async def rejecting_unawaited() -> AsyncGenerator[list[Call]]:
         finally:
             is_open = False
             _NOTE_CALL.reset(token)
-    except (TypeError, AttributeError):  # as from ``node.routes()[0]``
+    except TypeError, AttributeError:  # as from ``node.routes()[0]``
         await _check_started(calls)
         raise
     await _check_started(calls)

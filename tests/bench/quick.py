@@ -26,7 +26,7 @@ import signal
 import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.cluster.client import packet_path
 from tests.bench import ratios
@@ -43,8 +43,6 @@ if TYPE_CHECKING:
     from tests.bench.trees import Started, Tree
     from tests.support.harness import Podwire
 
-T = TypeVar("T")
-R = TypeVar("R")
 
 SECONDS: Final = 120.0
 NODES: Final = 3
@@ -137,7 +135,9 @@ def _cpu_s(pids: Sequence[int]) -> float:
     return sum(map(process_cpu_s, pids))
 
 
-def concurrently(job: Callable[[T], R], subjects: Sequence[T], cpu: int | None = None) -> list[R]:
+def concurrently[T, R](
+    job: Callable[[T], R], subjects: Sequence[T], cpu: int | None = None
+) -> list[R]:
     """Run a job for all subjects at the same time; the processes that it starts stay on ``cpu``."""
 
     def run(subject: T) -> R:

@@ -11,15 +11,13 @@ import multiprocessing
 import signal
 import threading
 from multiprocessing.connection import wait
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator
     from multiprocessing.connection import Connection
     from multiprocessing.process import BaseProcess
 
-Case = TypeVar("Case")
-Result = TypeVar("Result")
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # The time that an interrupted worker has to take its cluster down.
@@ -68,7 +66,9 @@ def _work(run: Callable[[Any], Any], parent: Connection, inherited: list[Connect
             parent.send(run(parent.recv()))
 
 
-def run_all(run: Callable[[Case], Result], cases: Iterable[Case], jobs: int) -> Generator[Result]:
+def run_all[Case, Result](
+    run: Callable[[Case], Result], cases: Iterable[Case], jobs: int
+) -> Generator[Result]:
     """Yield each result when it is known.  One job needs no worker, so a debugger can be used."""
     if jobs == 1:
         yield from map(run, cases)
@@ -91,7 +91,7 @@ def run_all(run: Callable[[Case], Result], cases: Iterable[Case], jobs: int) -> 
         case = busy.pop(connection)
         try:
             return connection.recv()
-        except (EOFError, ConnectionResetError):
+        except EOFError, ConnectionResetError:
             raise WorkerError(f"the worker of the case {case} has died") from None
 
     try:

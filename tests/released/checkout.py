@@ -150,7 +150,7 @@ def extract(commit: str, folder: Path, *pathspecs: str) -> None:
     git = ("git", "-C", str(THIS), "archive", commit, *pathspecs)
     try:
         source = subprocess.run(git, capture_output=True, check=True).stdout
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         raise LookupError(
             f"needs git, and commit {commit[:8]} in the repository's history"
         ) from None

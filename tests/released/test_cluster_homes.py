@@ -123,7 +123,7 @@ class Reopened:
     def works(action: Any, *argv: str) -> bool:
         try:
             action(*argv)
-        except (AssertionError, OSError):
+        except AssertionError, OSError:
             return False
         return True
 

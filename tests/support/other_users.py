@@ -6,20 +6,19 @@ import encodings.idna  # noqa: F401  (sockets need it, and another user may not 
 import os
 import pickle
 import signal
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import pytest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 NOBODY = 65534
 TIMEOUT_S = 60
 
 
-def as_nobody(function: Callable[[], T]) -> T:
+def as_nobody[T](function: Callable[[], T]) -> T:
     """Call it in a child process; its result or exception comes back."""
     if os.geteuid() != 0:
         pytest.skip("needs root, to become another user")

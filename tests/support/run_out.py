@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-T = TypeVar("T")
 
-
-def run_out(work: Generator[None, None, T]) -> T:
+def run_out[T](work: Generator[None, None, T]) -> T:
     """Run a generator to completion, and return its return value."""
     while True:
         try:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import fnmatch
 import os
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
@@ -21,8 +21,6 @@ EXPECTED: Final = {
     "*::test_a_node_with_a_pod_takes_less_than_8_mb": "Python 3.11 has no immortal objects",
     "*/test_fast_json.py::*_as_by_orjson": "orjson is not installed with Python 3.15",
 }
-
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -45,7 +43,7 @@ class _FailSkips:
         return _checked((yield))
 
 
-def _checked(report: Report) -> Report:
+def _checked[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) -> Report:
     # pytest also reports an expected failure as skipped.
     if not report.skipped or hasattr(report, "wasxfail"):
         return report

@@ -34,7 +34,7 @@ class _NoChildren:
         self._before = _page_faults_of_children()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
         yield
         if _page_faults_of_children() != self._before and not item.nodeid.startswith(EXEMPT):
             pytest.fail("this test ran a process; move it to e2e or interop", pytrace=False)

@@ -51,7 +51,7 @@ def clean_commit() -> str | None:
 
     try:
         return None if git("status", "--porcelain") else git("rev-parse", "HEAD").strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 
@@ -59,7 +59,7 @@ def read_passes(commit: str | None) -> list[str]:
     """Return the descriptions of the runs that passed on a commit."""
     try:
         return json.loads(RECORD.read_text()).get(commit, [])
-    except (FileNotFoundError, json.JSONDecodeError):
+    except FileNotFoundError, json.JSONDecodeError:
         return []
 
 

@@ -60,7 +60,7 @@ class WebhookCalls:
             url = f"https://{host}{path}?timeout={timeout_s}s"
         try:
             authorities = base64.b64decode(config.get("caBundle") or "", validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise CallError("could not get REST client: unable to load root certificates") from None
         try:
             async with asyncio.timeout(timeout_s):

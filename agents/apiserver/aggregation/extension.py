@@ -125,7 +125,7 @@ class Extensions:
                 options["timeout"] = aiohttp.ClientTimeout(total=DISCOVERY_TIMEOUT_S)
             url = URL(_base(spec) + request.raw_path, encoded=True)
             return await httpproxy.forward(request, self._client(), url, headers, **options)
-        except (httpproxy.BrokenOffError, StatusError):
+        except httpproxy.BrokenOffError, StatusError:
             raise
         except FAILURES as error:
             raise UnreachedError(f"error trying to reach service: {cause_of(error)}") from None
@@ -145,7 +145,7 @@ class Extensions:
             writer.write(encode_head(request_line, [*own, *headers]))
             try:
                 head = await reader.readuntil(END_OF_HEAD)
-            except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+            except asyncio.IncompleteReadError, asyncio.LimitOverrunError:
                 raise ConnectionError("EOF") from None
             status = split_message(head)[0].status
             if not status:

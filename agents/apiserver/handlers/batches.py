@@ -54,7 +54,7 @@ def _read(data: bytes) -> tuple[tuple[str, str, str, bytes], ...]:
             tuple(map(type, each)) == (str, str, str, bytes) for each in found
         ):
             return found
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         pass
     raise errors.bad_request(
         f"a batch must be a list of at most {MAX_REQUESTS} [method, path, content type, body] items"

@@ -57,6 +57,6 @@ async def reaches_etcd(store: Store) -> bool:
     try:
         async with asyncio.timeout(ETCD_TIMEOUT_S):
             await store.load(HEALTH_KEY)
-    except (PodwireError, OSError, TimeoutError):
+    except PodwireError, OSError, TimeoutError:
         return False
     return True

@@ -87,7 +87,7 @@ class Hubs:
             self._connections.add(writer)
             try:
                 await _Session(self, writer).run(reader)
-            except* (OSError, EOFError):
+            except* OSError, EOFError:
                 pass
             except* (ValueError, TypeError, LookupError) as errors:
                 self.log.warning("disconnecting a hub: invalid call: %s", errors.exceptions[0])

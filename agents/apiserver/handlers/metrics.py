@@ -122,7 +122,7 @@ class Metrics:
             ):
                 found: Object = await response.json()
                 return found if response.status == 200 else None
-        except (errors.StatusError, aiohttp.ClientError, TimeoutError, OSError, ValueError):
+        except errors.StatusError, aiohttp.ClientError, TimeoutError, OSError, ValueError:
             return None
 
 

@@ -103,7 +103,7 @@ def _time(data: bytes, *, micro: bool) -> str | None:
         return None
     try:
         moment = datetime.datetime.fromtimestamp(parts.get(1, 0), datetime.UTC)
-    except (OverflowError, OSError, ValueError):
+    except OverflowError, OSError, ValueError:
         raise WireError(f"protobuf: time {parts.get(1)} is out of range") from None
     text = moment.replace(tzinfo=None).isoformat()
     return f"{text}.{parts.get(2, 0) // 1000:06d}Z" if micro else text + "Z"

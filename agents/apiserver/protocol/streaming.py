@@ -67,7 +67,7 @@ def reject_foreign_origin(request: web.BaseRequest) -> None:
     try:
         host = URL(origin).host or ""
         is_local = host == "localhost" or is_loopback(parse_address(host))
-    except (ValueError, UsageError):
+    except ValueError, UsageError:
         is_local = False
     if not is_local:
         text = f'forbidden: a page from "{origin}" cannot open a WebSocket here'

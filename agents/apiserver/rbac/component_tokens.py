@@ -56,7 +56,7 @@ class ComponentTokens:
             return None
         try:
             user = base64.urlsafe_b64decode(name).decode()
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             return None
         account = account_of(user)
         if account is not None:

@@ -105,7 +105,7 @@ class Converter:
             result = response.get("result") or {}
         except CallError as error:
             raise _failed(objects[0], str(error)) from None
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise _failed(objects[0], "the response is not a ConversionReview") from None
         if result.get("status") != "Success":
             raise _failed(objects[0], str(result.get("message") or "unknown reason"))

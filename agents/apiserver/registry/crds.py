@@ -270,7 +270,9 @@ class _Document:
         self._versions = versions
 
     def is_of(self, versions: list[_Version]) -> bool:
-        return len(versions) == len(self._versions) and all(map(is_, versions, self._versions))
+        return len(versions) == len(self._versions) and all(
+            map(is_, versions, self._versions, strict=False)
+        )
 
     @functools.cached_property
     def data(self) -> bytes:

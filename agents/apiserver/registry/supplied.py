@@ -89,7 +89,7 @@ def applied_manifest(patch: bytes, command: str) -> Object | None:
         text = dig(json.loads(patch), "metadata", "annotations", LAST_APPLIED)
         manifest: Object = json.loads(text)
         sub(manifest["metadata"], "annotations")[LAST_APPLIED] = text
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         return None
     return manifest
 

@@ -95,7 +95,7 @@ def decode(value: bytes) -> Object | None:
     """The object in a stored value, None if it is not a JSON object."""
     try:
         obj = parse_json(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(obj, dict) or not isinstance(obj.get("metadata", {}), dict):
         return None

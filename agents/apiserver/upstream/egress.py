@@ -186,7 +186,7 @@ async def _read_request(reader: asyncio.StreamReader) -> tuple[str, int]:
     """Return the host and port of a request, whose size the reader's limit bounds."""
     try:
         head, _ = split_message(await reader.readuntil(END_OF_HEAD))
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+    except asyncio.IncompleteReadError, asyncio.LimitOverrunError:
         raise bad_request("the request is incomplete or too long") from None
     return parse_connect(head.lines[0])
 

@@ -42,7 +42,7 @@ async def run_token_webhook(config: ApiServerConfig, listener: socket.socket) ->
     async def handle(request: web.BaseRequest) -> web.Response:
         try:
             body = await request.json()
-        except (ValueError, ConnectionError):  # the API server abandons a review with its request
+        except ValueError, ConnectionError:  # the API server abandons a review with its request
             body = None
         if not isinstance(body, dict):
             raise web.HTTPBadRequest(text="expected a TokenReview\n")

@@ -70,7 +70,7 @@ def client_command(
             if words:
                 return await client.execute(" ".join(words))
             return await client.interact()
-        except (ConnectionResetError, EOFError):
+        except ConnectionResetError, EOFError:
             ctx.err("Connection closed by server\n")
             return 1
         finally:

@@ -407,7 +407,7 @@ class _Confd:
                 problems.append(
                     f"Secret {namespace}/{secret.name} has no key {secret.key}; {_NO_PASSWORD}"
                 )
-            except (binascii.Error, UnicodeDecodeError):
+            except binascii.Error, UnicodeDecodeError:
                 problems.append(
                     f"Secret {namespace}/{secret.name}: {secret.key} is not text; {_NO_PASSWORD}"
                 )

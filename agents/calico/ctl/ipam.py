@@ -160,7 +160,7 @@ class IpamCommands:
             return False
         try:
             await self._datastore.commit(Delete(key, found.revision))
-        except (DoesNotExistError, UpdateConflictError):
+        except DoesNotExistError, UpdateConflictError:
             return False
         return True
 

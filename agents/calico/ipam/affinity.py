@@ -88,7 +88,7 @@ class Affinities:
         """Delete an invalid affinity; it is no error if it has changed or is gone."""
         try:
             await self._datastore.commit(Delete(affinity.kvp.key, affinity.kvp.revision))
-        except (UpdateConflictError, DoesNotExistError):
+        except UpdateConflictError, DoesNotExistError:
             return
 
     async def release(
@@ -109,7 +109,7 @@ class Affinities:
             try:
                 if await self._release_once(host, cidr, must_be_empty, sequence_number):
                     return
-            except (UpdateConflictError, AlreadyExistsError):
+            except UpdateConflictError, AlreadyExistsError:
                 continue
         raise IpamError(MAX_RETRIES_TEXT)
 

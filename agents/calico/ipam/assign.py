@@ -323,7 +323,7 @@ class Assigner:
             await self._affinities.release(
                 host, cidr, must_be_empty=True, sequence_number=sequence_number
             )
-        except (IpamError, DoesNotExistError):
+        except IpamError, DoesNotExistError:
             return False
         return True
 
@@ -331,7 +331,7 @@ class Assigner:
         """Release an empty block of a pool that no longer selects the host."""
         try:
             await self._affinities.release(affinity.host, affinity.cidr, must_be_empty=True)
-        except (BlockNotEmptyError, ClaimConflictError, DoesNotExistError):
+        except BlockNotEmptyError, ClaimConflictError, DoesNotExistError:
             return
 
 

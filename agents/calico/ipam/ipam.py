@@ -95,7 +95,7 @@ class Ipam:
             return
         try:
             await self._affinities.release(block.host, block.cidr, must_be_empty=must_be_empty)
-        except (ClaimConflictError, DoesNotExistError):
+        except ClaimConflictError, DoesNotExistError:
             return
 
     async def release_pool_affinities(self, pool: Prefix) -> None:

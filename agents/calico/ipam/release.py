@@ -249,7 +249,7 @@ class Releaser:
             return
         try:
             await self._affinities.release(block.host, block.cidr, must_be_empty=True)
-        except (BlockNotEmptyError, ClaimConflictError, DoesNotExistError, UpdateConflictError):
+        except BlockNotEmptyError, ClaimConflictError, DoesNotExistError, UpdateConflictError:
             return
 
 

@@ -174,7 +174,7 @@ class PolicyController:
             await self._client.create_all(resources)
         except AlreadyExistsError:
             return False  # the mirror is behind; its next change starts another sync
-        except (UsageError, DatastoreError, EtcdError):
+        except UsageError, DatastoreError, EtcdError:
             half = len(resources) // 2
             return await self._create(resources[:half]) & await self._create(resources[half:])
         return True
@@ -185,7 +185,7 @@ class PolicyController:
         label = f"{resource['kind']} {namespace_of(resource)}/{name_of(resource)}"
         try:
             await write(resource)
-        except (AlreadyExistsError, DoesNotExistError):
+        except AlreadyExistsError, DoesNotExistError:
             # The mirror is behind; its next change starts another sync.
             return True
         except UsageError as error:

@@ -53,7 +53,7 @@ class WarningEvents:
             try:
                 found = warnings_about(kvp.value, self._families)
                 uid = str(kvp.value["metadata"].get("uid") or "")
-            except (AttributeError, KeyError, TypeError):
+            except AttributeError, KeyError, TypeError:
                 continue  # Any client may write to etcd; the daemons log what they cannot parse.
             if found:
                 self._reported[key] = uid, found

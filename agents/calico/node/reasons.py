@@ -452,7 +452,7 @@ def _pools_of(namespace: Resource, version: int) -> tuple[str, ...]:
     text = dig(namespace, "metadata", "annotations", f"cni.projectcalico.org/ipv{version}pools")
     try:
         return tuple(map(str, json.loads(text or "[]")))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return ()
 
 

@@ -129,7 +129,7 @@ class Registration:
         while True:
             try:
                 node = await client.get(NODES, "", self._config.kubernetes_name)
-            except (ApiError, ApiUnreachableError):
+            except ApiError, ApiUnreachableError:
                 await asyncio.sleep(POLL_S)
             else:
                 return parse_rfc3339(node["metadata"].get("creationTimestamp")) or 0.0

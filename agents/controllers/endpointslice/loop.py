@@ -140,7 +140,7 @@ class EndpointSliceLoop:
             plan = self._pods.trigger_times.annotate(service, plan)
             try:
                 return await self._context.carry_out(plan)
-            except (ApiError, ApiUnreachableError):
+            except ApiError, ApiUnreachableError:
                 # Its changes were taken, and are not written: the next plan looks at all.
                 self._layouts.pop(key, None)
                 if reported is not None or key in self._hint_results:

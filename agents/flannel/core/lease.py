@@ -128,7 +128,7 @@ def parse_key(text: str) -> LeaseKey | None:
             ipv6 = Prefix.parse_any(f"{address6}/{length6}", strict=False)
             if ipv6.version != 6:
                 return None
-    except (UsageError, ValueError):
+    except UsageError, ValueError:
         return None
     return LeaseKey(subnet, ipv6)
 

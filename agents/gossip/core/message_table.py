@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.msgpack_fields import (
@@ -17,13 +17,12 @@ from podwire.agents.gossip.core.msgpack_fields import (
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-Message = TypeVar("Message")
 
 # The size of the cache of parsed messages: an update of each of a few thousand members.
 REMEMBERED: Final = 4096
 
 
-class MessageTable(Generic[Message]):
+class MessageTable[Message]:
     """Reads and writes the messages of one protocol: each type's class, and its map's fields.
 
     Messages of the types in ``updates`` arrive repeatedly from many members, so they are parsed

@@ -179,7 +179,7 @@ class _Input:
             except (ValueError, msgpack.UnpackException) as error:
                 raise GossipMessageError(f"not msgpack: {describe_error(error)}") from None
 
-    def _more(self) -> Generator[None, None, None]:
+    def _more(self) -> Generator[None]:
         if self._is_complete:
             raise GossipMessageError("the encrypted or compressed data is truncated")
         yield

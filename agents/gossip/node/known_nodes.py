@@ -7,15 +7,12 @@ instead of modifying it, which lets the nodes of one process share the initial t
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
     from podwire.agents.node_base.underlay_map import UnderlayEntry
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class Directory:
@@ -93,11 +90,11 @@ class KnownNodes:
             self._names = _with(self._names, ip, others) if others else _without(self._names, ip)
 
 
-def _with(table: Mapping[K, V], key: K, value: V) -> Mapping[K, V]:
+def _with[K, V](table: Mapping[K, V], key: K, value: V) -> Mapping[K, V]:
     return table if table.get(key) == value else {**table, key: value}
 
 
-def _without(table: Mapping[K, V], key: K) -> Mapping[K, V]:
+def _without[K, V](table: Mapping[K, V], key: K) -> Mapping[K, V]:
     remaining = dict(table)
     remaining.pop(key, None)
     return remaining

@@ -23,7 +23,7 @@ def read_subnets(path: Path) -> list[Prefix]:
     """Return the subnets in a node's file; none if it is missing or invalid."""
     try:
         return [Prefix.parse(line) for line in path.read_text().split()]
-    except (OSError, ValueError, UsageError):
+    except OSError, ValueError, UsageError:
         return []
 
 

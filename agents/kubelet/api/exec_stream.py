@@ -101,7 +101,7 @@ class Window:
         try:
             size = json.loads(message)
             self._size = int(size["Width"]) & 0xFFFF, int(size["Height"]) & 0xFFFF
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             return
         if self._show is not None:
             self._show(*self._size)

@@ -60,7 +60,7 @@ class HealthCall:
             try:
                 for message in self._reader.feed(event.data) if event.data else ():
                     self._status = HealthCheckResponse.FromString(message).status
-            except (DecodeError, EtcdError):
+            except DecodeError, EtcdError:
                 self._fail(Code.INTERNAL, "grpc: failed to unmarshal the received message")
         elif isinstance(event, HeadersReceived):
             if (ended := grpc.parse_status(event.headers)) is not None:

@@ -7,7 +7,7 @@ endpoints that are new or gone.  What it had before is computed again, so no rul
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.kubeproxy.core import nftables
 from podwire.agents.kubeproxy.core.topology import Choice, choose
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.emulator.net.stack.netfilter.nftables.tables import Table
 
-T = TypeVar("T")
 
 # Chains that change between two pauses: some 5 ms.
 CHAINS_PER_CHANGE: Final = 1000
@@ -118,7 +117,7 @@ class NftablesWriter:
             change.addresses[nftables.CLUSTER_IPS, parse_address(ip)] = ip in self._cluster_ips
 
 
-def _count(counter: Counter[T], before: set[T], after: set[T]) -> None:
+def _count[T](counter: Counter[T], before: set[T], after: set[T]) -> None:
     counter.update(after)
     counter.subtract(before)
     for each in before:

@@ -107,7 +107,7 @@ class EtcdGuard:
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S), NodeClient(socket, self._control) as node:
                 is_own = await node.owns_connection(connection)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             # Unlike a rejection, this lets a daemon try again.
             transport.abort()
             return

@@ -88,7 +88,7 @@ async def _is_created(pod: SystemPod, config: NodeConfig, servers: ServerNetwork
     async with RestClient(config.kubeconfig_of("kubeadm"), network=servers) as client:
         try:
             found = await client.list(DAEMONSETS, field_selector=f"metadata.name={pod.name}")
-        except (ApiError, ApiUnreachableError):
+        except ApiError, ApiUnreachableError:
             return True
     return bool(found.items)
 
@@ -102,7 +102,7 @@ async def _is_expected(pod: SystemPod, config: NodeConfig, servers: ServerNetwor
             if is_supplied and INSTALLED + pod.name not in annotations_of(namespace):
                 return True
             labels = labels_of(await client.get(NODES, "", config.kubernetes_name))
-        except (ApiError, ApiUnreachableError):
+        except ApiError, ApiUnreachableError:
             return True
         try:
             found = await client.get(DAEMONSETS, pod.namespace, pod.name)

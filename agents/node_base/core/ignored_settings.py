@@ -13,7 +13,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.setting_tables import (
     ACCEPTED,
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 # From the kind ("configmap" or "secret") and name of an object that the pod uses, its data.
-Lookup: TypeAlias = Callable[[str, str], Mapping[str, str] | None]
+type Lookup = Callable[[str, str], Mapping[str, str] | None]
 
 _REFERENCE: Final = re.compile(r"\$\(([^()]*)\)")
 _SECRET: Final = "$(secret)"

@@ -125,7 +125,7 @@ class RealDaemonNode(RoutedNode):
             return
         try:
             is_current = self._configure() == self._setup
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             is_current = False  # the next run reports it
         if not is_current:
             self._machine.units[ROUTED].restart()

@@ -36,7 +36,7 @@ def nodes_of(annotations: Annotations, key: str = PEERS) -> dict[str, str]:
     try:
         peers = json.loads(annotations.get(key, "{}")).get("Peers") or ()
         return {str(each["PeerName"]): str(each["NodeName"]) for each in peers}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return {}
 
 

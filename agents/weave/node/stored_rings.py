@@ -36,7 +36,7 @@ class StoredRings:
         for path in sorted(self._disks.glob(f"*/{STORE}")):
             try:
                 ring = parse_stored(path.read_text(), None, self._allocator.ring.addresses).ring
-            except (OSError, ValueError, UsageError):
+            except OSError, ValueError, UsageError:
                 # The file's own node reports it, and does not use it either.
                 continue
             if ring.entries:

@@ -46,7 +46,7 @@ def intern_cached_strings(words: Iterable[str]) -> None:
         try:
             path = os.path.join(folder, strings_file(network))
             text = read_user_file(path, MAX_BYTES).decode()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         _strings.extend(map(sys.intern, text.split("\n")))
         return

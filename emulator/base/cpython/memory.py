@@ -41,7 +41,7 @@ def use_large_pages() -> None:
         advise = ctypes.CDLL(None).madvise
         with open("/proc/self/maps") as file:
             lines = file.read().splitlines()
-    except (ImportError, AttributeError, OSError):
+    except ImportError, AttributeError, OSError:
         return
     advise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
     for line in lines:

@@ -44,7 +44,7 @@ class ProfileFile:
         """The profile in the file, or an empty one."""
         try:
             return self._parse(_read(self.path, os.stat(self.path).st_mtime_ns))
-        except (OSError, ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        except OSError, ValueError, TypeError, LookupError, AttributeError, RecursionError:
             return Profile()
 
     def _parse(self, data: Any) -> Profile:

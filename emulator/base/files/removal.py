@@ -11,7 +11,7 @@ def remove(path: str) -> None:
     """Remove a file, or a folder with all that is in it, also where its modes forbid that."""
     try:
         mode = os.lstat(path).st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     if not stat.S_ISDIR(mode):
         os.unlink(path)

@@ -60,7 +60,7 @@ def repeated_key(text: str) -> str:
         _load(text, FastUniqueLoader)
     except RepeatedKeyError as error:
         return _describe(error, text)
-    except (yaml.YAMLError, RecursionError, AttributeError, ValueError):
+    except yaml.YAMLError, RecursionError, AttributeError, ValueError:
         pass  # load_yaml reports it
     return ""
 

@@ -61,7 +61,7 @@ def read_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
     """The EC key in a file, or None."""
     try:
         key = serialization.load_pem_private_key(path.read_bytes(), None)
-    except (FileNotFoundError, ValueError, TypeError, UnsupportedAlgorithm):
+    except FileNotFoundError, ValueError, TypeError, UnsupportedAlgorithm:
         return None
     return key if isinstance(key, ec.EllipticCurvePrivateKey) else None
 
@@ -87,7 +87,7 @@ def read_certificate(path: Path) -> x509.Certificate | None:
     """The certificate in a file, or None."""
     try:
         return x509.load_pem_x509_certificate(path.read_bytes())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
 
 
@@ -120,6 +120,6 @@ def dns_names(der: bytes) -> list[str]:
     try:
         extensions = x509.load_der_x509_certificate(der).extensions
         found = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return []
     return found.get_values_for_type(x509.DNSName)

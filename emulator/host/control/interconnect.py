@@ -19,7 +19,7 @@ def lost_text(machine: str, silent_s: float) -> str:
 class InterconnectClient(TypedClient):
     """A connection to a machine's interconnect, with one method for each ``InterconnectMethod``."""
 
-    def links(self) -> AsyncGenerator[list[Any], None]:
+    def links(self) -> AsyncGenerator[list[Any]]:
         """Yield a ``LinkStatus`` for each other machine, once a second and after changes."""
         return self._stream(InterconnectMethod.LINKS)
 

@@ -66,7 +66,7 @@ class SharingClient(TypedClient):
         self.outcome = "; the change may have been applied (see 'podwire status')"
         return await self._call(method, **{**params, "deadline": deadline})
 
-    def share(self, machine: str, reports: AsyncIterator[Any]) -> AsyncGenerator[Update, None]:
+    def share(self, machine: str, reports: AsyncIterator[Any]) -> AsyncGenerator[Update]:
         """Send a member's reports to the first machine, and yield its updates."""
         return self._stream(SharingMethod.SHARE, feed=reports, machine=machine)
 
@@ -90,7 +90,7 @@ class SharingClient(TypedClient):
         reports = await self._call(SharingMethod.APPLY_FAULTS, message=message, skip=skip)
         return cast("list[PodReport]", reports)
 
-    def logs(self, component: str | None, *, follow: bool) -> AsyncGenerator[list[Any], None]:
+    def logs(self, component: str | None, *, follow: bool) -> AsyncGenerator[list[Any]]:
         """Yield batches of (day, time, line); an empty batch follows the existing lines."""
         return self._stream(SharingMethod.LOGS, component=component, follow=follow)
 

@@ -85,7 +85,7 @@ class SupervisorClient(TypedClient):
 
     # Machines; only the supervisors of a cluster with ``--listen`` serve these.
 
-    def roster(self) -> AsyncGenerator[dict[str, Any], None]:
+    def roster(self) -> AsyncGenerator[dict[str, Any]]:
         """Yield ``Roster.to_json()``: the current roster, and the latest after each change."""
         return self._stream(SupervisorMethod.ROSTER)
 

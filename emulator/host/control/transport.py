@@ -47,7 +47,7 @@ class UnixSockets:
         """See ``Connector``."""
         try:
             return await asyncio.open_unix_connection(address)
-        except (FileNotFoundError, ConnectionError):
+        except FileNotFoundError, ConnectionError:
             raise not_listening(address) from None
         except OSError as error:
             raise UsageError(f"{address}: {error.strerror or error}") from None

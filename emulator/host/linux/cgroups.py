@@ -34,7 +34,7 @@ def delegated_group(proc: Path = Path("/proc/self")) -> Path | None:
         if folder.name == REST:
             folder = folder.parent
         has_cpu = "cpu" in (folder / "cgroup.controllers").read_text().split()
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         return None
     names = (".", "cgroup.procs", "cgroup.subtree_control")
     return folder if has_cpu and all(os.access(folder / name, os.W_OK) for name in names) else None

@@ -213,7 +213,7 @@ class RunnerClient:
             socket.send_fds(self._socket, [request], streams)
         except BlockingIOError:
             return False
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             pass  # it has exited, which _read is about to see
         except OSError as error:
             if error.errno != errno.EMSGSIZE:

@@ -38,7 +38,7 @@ def _each(measure: Callable[[int], float], pids: Iterable[int]) -> Iterator[floa
     for pid in pids:
         try:
             yield measure(pid)
-        except (OSError, IndexError):  # it has exited
+        except OSError, IndexError:  # it has exited
             continue
 
 

@@ -8,7 +8,7 @@ import pwd
 import shutil
 import signal
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from podwire.emulator.base.files.removal import remove
 from podwire.emulator.host.linux import calls
@@ -18,7 +18,6 @@ from podwire.emulator.host.linux.root_ids import is_mapped
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 # Set-uid programs of Debian's package uidmap; others have it as shadow-utils.
 MAPPERS: Final = {"newgidmap": "/etc/subgid", "newuidmap": "/etc/subuid"}
@@ -98,7 +97,7 @@ def _map_parent(entered: int, granted: Granted, own: dict[str, int]) -> NoReturn
         os._exit(1)
 
 
-def call_inside(work: Callable[[int], T]) -> T:
+def call_inside[T](work: Callable[[int], T]) -> T:
     """Do ``work`` in a forked process that has entered such a namespace; it gets what that returns.
 
     Its result and its errors arrive here.  Raises OSError if the host allows no namespace.

@@ -86,7 +86,7 @@ class Credentials:
         for path in _login_files():
             try:
                 text = path.read_text("utf-8", "replace")
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             except OSError as error:
                 self._note(f"{path}: {error.strerror}")

@@ -20,7 +20,7 @@ import fcntl
 import os
 import re
 import tempfile
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.files.removal import remove
 from podwire.emulator.base.real_time import require_linux
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.oci.core.documents import Config
     from podwire.emulator.host.oci.core.references import Reference
 
-T = TypeVar("T")
 
 # Characters of a layer's digest in its name: the options of a mount, with the names of up to 127
 # layers, are at most one page, and 96 bits cannot be met on purpose.
@@ -381,7 +380,7 @@ def _discard(path: Path) -> None:
         remove(os.fspath(path))
 
 
-def change(folder: Path, work: Callable[[ImageStore], T], names: Path | None = None) -> T:
+def change[T](folder: Path, work: Callable[[ImageStore], T], names: Path | None = None) -> T:
     """Do ``work`` on a store that can have the users of images, where the host grants them."""
     require_linux("storing real images")
     if root := container_root():

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.transport import Connector, ControlTransport
 
-    Handler = Callable[["Call"], Awaitable[object] | AsyncGenerator[object, None]]
+    Handler = Callable[["Call"], Awaitable[object] | AsyncGenerator[object]]
     TakeOver = Callable[["Call", asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 # stdin chunks a handler has not read yet: more than a person types, few enough for the memory.
@@ -82,7 +82,7 @@ async def _read_frame(reader: asyncio.StreamReader) -> dict[str, Any] | None:
         if size > MAX_FRAME_BYTES:
             raise PeerError(too_long(size))
         body = await reader.readexactly(size)
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return None
     try:
         message = msgpack.unpackb(body, raw=False, strict_map_key=False)
@@ -300,7 +300,7 @@ class ControlClient:
 
     async def stream(
         self, method: str, *, feed: AsyncIterator[Any] | None = None, **params: Any
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Yield the items of a streaming method; closing the generator cancels the call."""
         number, queue = self._open(method, params)
         feeder: asyncio.Task[None] | None = None

@@ -74,7 +74,7 @@ def _read_descriptors(pid: int, protocol: str) -> list[SocketRecord]:
     try:
         process = psutil.Process(pid)
         connections, uid = process.net_connections(protocol), process.uids().effective
-    except (psutil.Error, OSError):  # it has exited, or is another user's
+    except psutil.Error, OSError:  # it has exited, or is another user's
         return []
     return [
         SocketRecord(

@@ -159,7 +159,7 @@ def parse_schedule(text: str) -> Schedule:
     if len(fields) != len(_FIELDS):
         shown = " ".join(fields)
         raise ScheduleError(f"expected exactly 5 fields, found {len(fields)}: [{shown}]")
-    return Calendar(*map(_parse_field, fields, _FIELDS))
+    return Calendar(*map(_parse_field, fields, _FIELDS, strict=False))
 
 
 def _parse_every(text: str) -> Periodic:
@@ -233,5 +233,5 @@ def time_zone(name: str) -> datetime.tzinfo:
 
     try:
         return zoneinfo.ZoneInfo(name)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         raise ScheduleError(f"unknown time zone {name}") from None

@@ -7,17 +7,16 @@ a selector requires with one exact value, so they serve every selector language.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-T = TypeVar("T")
 # A key and its value.
 Label = tuple[str, str]
 
 
-class ObjectsByLabel(Generic[T]):
+class ObjectsByLabel[T]:
     """Objects by each of their labels."""
 
     def __init__(self, objects: Iterable[tuple[T, Mapping[str, str]]]) -> None:
@@ -35,7 +34,7 @@ class ObjectsByLabel(Generic[T]):
         return min((self._all, *groups), key=len)
 
 
-class SelectorsByLabel(Generic[T]):
+class SelectorsByLabel[T]:
     """Selectors, each by that of its required labels which the fewest others require."""
 
     def __init__(self, selectors: Sequence[tuple[T, Collection[Label]]] = ()) -> None:

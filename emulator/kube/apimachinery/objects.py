@@ -108,7 +108,7 @@ def name_of(obj: Mapping[str, Any]) -> str:
     """Return ``metadata.name``, or "" if there is none."""
     try:
         return str(obj["metadata"].get("name") or "")
-    except (KeyError, AttributeError, TypeError):
+    except KeyError, AttributeError, TypeError:
         return ""
 
 
@@ -116,7 +116,7 @@ def namespace_of(obj: Mapping[str, Any]) -> str:
     """Return ``metadata.namespace``, or "" if there is none."""
     try:
         return str(obj["metadata"].get("namespace") or "")
-    except (KeyError, AttributeError, TypeError):
+    except KeyError, AttributeError, TypeError:
         return ""
 
 

@@ -128,7 +128,7 @@ def _as_written(data: bytes) -> Any:
     try:
         value = fast_json.loads(data)
         return value if fast_json.dumps(value) == data.rstrip(b"\n") else None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 
@@ -305,7 +305,7 @@ def _check_base64(text: str) -> None:
     plain = text.replace("\r", "").replace("\n", "")
     try:
         base64.b64decode(plain, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         wrong = _NOT_BASE64.search(plain)
         at = wrong.start() if wrong is not None else len(plain) // 4 * 4
         raise DecodeError(f"illegal base64 data at input byte {at}") from None

@@ -99,7 +99,7 @@ def _read_annotation(annotation: str, message: str) -> Announcement | None:
             uses_bgp=bool(fields.get("uses_bgp")),
             pool_setting=str(fields.get("pool_setting", "")),
         )
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
 
 

@@ -172,7 +172,7 @@ def _pem(section: Mapping[str, Any], field: str, where: str, base: Path | None) 
     if data:
         try:
             return base64.b64decode(data, validate=True).decode("ascii")
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise UsageError(f"{where}: {field}-data is not base64-encoded PEM") from None
     path = section.get(field)
     return _read(Path(path), field, where, base) if path else ""

@@ -7,12 +7,11 @@ in their message, and the spam filter limits the rate of events for each source 
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_T = TypeVar("_T")
 
 # Cached groups and objects: those of some 60 pods that started last.  client-go has 4096, but here
 # every node has its recorder in its own process.
@@ -108,7 +107,7 @@ class EventCorrelator:
         return allowed
 
 
-def _drop_first(entries: OrderedDict[int, _T], is_over: Callable[[_T], bool]) -> None:
+def _drop_first[T](entries: OrderedDict[int, T], is_over: Callable[[T], bool]) -> None:
     """Remove the entries that are over from the beginning on, where the oldest are."""
     while entries and is_over(next(iter(entries.values()))):
         entries.popitem(last=False)

@@ -285,7 +285,7 @@ class RestClient:
         field_selector: str = "",
         timeout_s: int = 300,
         bookmarks: bool = True,
-    ) -> AsyncGenerator[AsyncIterator[WatchBatch], None]:
+    ) -> AsyncGenerator[AsyncIterator[WatchBatch]]:
         """Open a watch: entering it waits for the response's headers, iterating gives batches.
 
         A batch contains the events of one read, in order.  The iterator ends when the server ends
@@ -330,7 +330,7 @@ class RestClient:
     @contextlib.asynccontextmanager
     async def stream(
         self, path: str, *, params: Mapping[str, str], headers: Mapping[str, str] | None = None
-    ) -> AsyncGenerator[aiohttp.StreamReader, None]:
+    ) -> AsyncGenerator[aiohttp.StreamReader]:
         """GET an answer that may last; entering waits for its headers, with the verbs' errors."""
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=REQUEST_TIMEOUT_S)
         try:
@@ -495,7 +495,7 @@ class RestClient:
 
     async def _batches(
         self, response: aiohttp.ClientResponse, path: str
-    ) -> AsyncGenerator[WatchBatch, None]:
+    ) -> AsyncGenerator[WatchBatch]:
         buffer = bytearray()
         try:
             async for data in response.content.iter_any():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 REASON: Final = "NotEmulated"
 
@@ -60,8 +60,8 @@ class Unreported(NamedTuple):
     by_control_plane: bool = False
 
 
-Entry: TypeAlias = Implemented | Harmless | NotEmulated | Structure | Unreported
-Fields: TypeAlias = Mapping[str, Entry]
+type Entry = Implemented | Harmless | NotEmulated | Structure | Unreported
+type Fields = Mapping[str, Entry]
 
 
 def used_by(module: str, names: str = "", /, **structures: Fields) -> dict[str, Entry]:

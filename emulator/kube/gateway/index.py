@@ -13,17 +13,16 @@ The facts "prefix /cart" and "header version=2" lead to the entries 1 and 2.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-Entry = TypeVar("Entry")
 # A kind and its details, such as ("header", "version", "2").
 Fact = tuple[str, ...]
 
 
-class FactIndex(Generic[Entry]):
+class FactIndex[Entry]:
     """Entries by the facts that they require."""
 
     __slots__ = ("_children", "_entries")

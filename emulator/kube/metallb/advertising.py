@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.announcements import addresses_of
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.metallb.model import Config, Labels, Peer, Pool
 
 EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
-_Advertisement = TypeVar("_Advertisement", L2Advertisement, BgpAdvertisement)
 
 
 class Route(NamedTuple):
@@ -56,9 +55,9 @@ def pool_address(config: Config, service: Object) -> tuple[Pool, int] | None:
     return pool, ip
 
 
-def applying(
-    advertisements: Iterable[_Advertisement], pool: Pool, service: Object
-) -> list[_Advertisement]:
+def applying[Advertisement: (L2Advertisement, BgpAdvertisement)](
+    advertisements: Iterable[Advertisement], pool: Pool, service: Object
+) -> list[Advertisement]:
     """Return the advertisements that select a Service with an address of ``pool``."""
     labels = labels_of(service)
     return [

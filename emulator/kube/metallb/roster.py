@@ -64,7 +64,7 @@ def read_roster(config_map: Object | None) -> Roster:
             {name: str(address) for name, address in members.items()},
             {key: {x: [*names] for x, names in each.items()} for key, each in rankings.items()},
         )
-    except (KeyError, ValueError, TypeError, AttributeError):
+    except KeyError, ValueError, TypeError, AttributeError:
         return Roster()
 
 

@@ -96,7 +96,7 @@ class ForwardingSession:
                         await self._handle(event, group)
                     await self._flush()
                 raise ConnectionResetError("the client has disconnected")
-        except* (OSError, SpdyError):
+        except* OSError, SpdyError:
             pass  # the group has cancelled the tasks of all connections
 
     async def send(self, stream: int, data: bytes) -> None:

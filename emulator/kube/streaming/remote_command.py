@@ -130,7 +130,7 @@ class SpdyChannels:
             for event in self._spdy.receive_data(data):
                 self._handle(event)
             await self._flush()
-        except (OSError, SpdyError):
+        except OSError, SpdyError:
             return 0
         return len(data)
 

@@ -127,7 +127,7 @@ def of_family(addresses: Iterable[str], family: int) -> list[str]:
     return [each for each in addresses if not family or (":" in each) == is_ipv6]
 
 
-async def start_tls(
+async def start_tls[P: asyncio.BaseProtocol](
     transport: asyncio.Transport, protocol: P, context: ssl.SSLContext, name: str
 ) -> tuple[asyncio.Transport, P]:
     """Put TLS on a new connection whose protocol has not begun, and begin it."""

@@ -135,7 +135,7 @@ class HostServer:
         for _ in range(BACKLOG):
             try:
                 sock, peer = self._listener.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError as error:
                 if error.errno not in _OUT_OF_RESOURCES:

@@ -48,7 +48,7 @@ class TlsAccepting(asyncio.Protocol):
     async def _secure(self, transport: asyncio.Transport) -> None:
         try:
             secure = await self._loop.start_tls(transport, self, self._context, server_side=True)
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             transport.abort()
             return
         if secure is None or secure.is_closing() or self._ended:

@@ -49,7 +49,7 @@ def latencies_s(graph: Graph, attributes: Sequence[Mapping[str, Any]]) -> dict[P
 def _point(name: str, latitude: Any, longitude: Any) -> _Point:
     try:
         north, east = math.radians(float(latitude)), math.radians(float(longitude))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         north = east = math.nan
     if not (abs(north) <= math.pi / 2 and abs(east) <= math.tau):
         raise UsageError(f"{name}: expected its Latitude and Longitude in degrees, such as 52.5")

@@ -144,7 +144,7 @@ class UnderlayDriver(PeerTable):
             try:
                 for step in range(1, SOURCE_SOCKETS):
                     self._open(first + step)
-            except (OSError, OverflowError):
+            except OSError, OverflowError:
                 for sock in self._sockets[opened:]:
                     sock.close()
                 del self._sockets[opened:]

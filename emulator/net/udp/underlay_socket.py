@@ -172,7 +172,7 @@ class UnderlaySocket:
             else:
                 self._socket.sendto(payload, to)
                 self.sent_datagrams += 1
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return False
         except OSError as error:
             if segment_size and error.errno in _NO_GSO:
@@ -211,7 +211,7 @@ class UnderlaySocket:
             else:
                 payload, source = self._socket.recvfrom(65535)
                 ancillary = []
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return None
         except OSError as error:
             self.last_error = f"receive: {error.strerror}"

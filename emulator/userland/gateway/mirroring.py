@@ -108,7 +108,7 @@ class Mirroring:
             self._report(copy, f"{peer.address} timed out")
         except OSError as error:
             self._report(copy, f"{peer.address}: {linux.reason(error)}")
-        except (BadReplyError, EmptyReplyError, ShortBodyError):
+        except BadReplyError, EmptyReplyError, ShortBodyError:
             self._report(copy, f"{peer.address} sent no complete response")
         finally:
             copy.upstream.report(peer, failed=False, now_s=clock.time())

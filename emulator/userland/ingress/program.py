@@ -348,7 +348,7 @@ class IngressController:
                 changed = {**found, "status": {"loadBalancer": {"ingress": entries}}}
                 try:
                     await self._client.update(INGRESSES, changed, subresource="status")
-                except (ApiError, ApiUnreachableError):
+                except ApiError, ApiUnreachableError:
                     is_published = False
         return is_published
 

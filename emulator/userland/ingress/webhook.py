@@ -39,7 +39,7 @@ async def webhook(
             ingress = received["object"]
             problem = await check(ingress) if ingress and ingress["kind"] == "Ingress" else ""
             review["response"] = {"uid": received["uid"], "allowed": not problem}
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             return text_response("expected an AdmissionReview\n", 400)
         if problem:
             status = {"status": "Failure", "code": 400, "reason": "BadRequest", "message": problem}

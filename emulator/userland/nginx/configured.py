@@ -404,7 +404,7 @@ class ConfiguredSite:
 
         try:
             return await self._send(request, visit, found, body())
-        except (ShortBodyError, BadReplyError, TimeoutError):
+        except ShortBodyError, BadReplyError, TimeoutError:
             # The client must see that its answer is not whole.
             visit.log_error("upstream prematurely closed connection while reading upstream")
             if request.transport is not None:

@@ -48,7 +48,7 @@ async def _load(
         except UsageError:
             try:
                 addresses[name.host] = await ctx.network.getaddrinfo(name.host)
-            except (socket.gaierror, OSError):
+            except socket.gaierror, OSError:
                 raise name.error from None
     certificates = {}
     if config.secure:

@@ -351,7 +351,7 @@ class _Daemon:
         except TimeoutError:
             self._tick()
             self.server.log("MASTER timeout: no data nor PING received...", WARNING)
-        except (PeerError, ConnectionError):
+        except PeerError, ConnectionError:
             # The link has logged what was wrong.
             pass
         finally:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PeerError
 
@@ -14,7 +14,7 @@ PORT: Final = 6379
 # The longest text in an answer; Redis' own limit is 512 MB, but all pods of a node share a process.
 MAX_TEXT_BYTES: Final = 4 * 1024 * 1024
 
-Reply: TypeAlias = bytes | int | None
+type Reply = bytes | int | None
 
 
 class RedisError(PeerError):
@@ -95,7 +95,7 @@ class RedisClient:
                 return (await self._reader.readexactly(size + 2))[:-2]
         except asyncio.IncompleteReadError:
             raise ConnectionResetError("the server closed the connection") from None
-        except (ValueError, asyncio.LimitOverrunError):
+        except ValueError, asyncio.LimitOverrunError:
             raise ConnectionAbortedError("the response is not a Redis reply") from None
         raise ConnectionAbortedError(f"the response is not a Redis reply: {line[:40]!r}")
 

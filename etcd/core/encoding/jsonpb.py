@@ -153,7 +153,7 @@ def _bytes(value: Value) -> bytes:
         raise _mismatch(value, "[]uint8")
     try:
         return base64.b64decode(value, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return _slow_base64(value.encode("utf-8", "replace"))
 
 

@@ -75,7 +75,7 @@ class _Signer:
     def _is_usable(self, key: Any) -> bool:
         try:
             self._jws.get_algorithm_by_name(self._method).prepare_key(key)
-        except (InvalidKeyError, TypeError):
+        except InvalidKeyError, TypeError:
             return False
         # Go's EdDSA does not support Ed448.
         return self._method != "EdDSA" or isinstance(key, Ed25519PublicKey)
@@ -94,7 +94,7 @@ class _Signer:
         key = bound_key(self._jws, self._public, self._method)
         try:
             payload: bytes = self._jws.decode(token, key, [self._method])
-        except (PyJWTError, UnicodeEncodeError):
+        except PyJWTError, UnicodeEncodeError:
             return None
         return payload
 
@@ -146,7 +146,7 @@ class JwtTokens:
             return None
         try:
             claims = json.loads(self._signer.verify(token) or b"null")
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         if not isinstance(claims, dict):
             return None

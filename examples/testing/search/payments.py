@@ -39,7 +39,7 @@ def shop_app(*, idempotent: bool) -> web.Application:
                 try:
                     async with http.post("http://bank/charge", json=payment) as response:
                         return web.Response(status=response.status)
-                except (aiohttp.ClientError, TimeoutError):
+                except aiohttp.ClientError, TimeoutError:
                     await asyncio.sleep(0.5)
         return web.Response(status=503)
 

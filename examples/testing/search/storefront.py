@@ -29,7 +29,7 @@ def storefront_app(*, timeout_s: float | None) -> web.Application:
                 http.get("http://recommendations/") as response,
             ):
                 recommended = await response.json()
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             recommended = []
         return web.json_response({"product": "apple", "recommended": recommended})
 

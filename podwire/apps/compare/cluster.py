@@ -146,7 +146,7 @@ class MeasuredCluster:
                         client = self.machines.connect(node)
                         self._clients[node] = await self._stack.enter_async_context(client)
                 yield self._clients[node]
-        except (ControlError, ConnectionError):
+        except ControlError, ConnectionError:
             self._clients.pop(node, None)
             raise
 
@@ -223,7 +223,7 @@ class MeasuredCluster:
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 found = await self._api.get(PODS, "default", pod.name)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             return pod  # a schedule can stop the API server
         return pod._replace(ip=(found.get("status") or {}).get("podIP") or pod.ip)
 
@@ -260,7 +260,7 @@ class MeasuredCluster:
         try:
             async with self._client(source.node, timeout_s) as client:
                 outcome = await client.probe(await client.probe_plan(sender, ip, 0), timeout_s)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             return None  # the node or its pod is down
         return outcome["round_trip_s"] if outcome["ok"] else None
 

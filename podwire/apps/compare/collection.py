@@ -6,7 +6,7 @@ import contextlib
 import shlex
 import sys
 import time
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.apps.compare.runs import Failure
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 
     from podwire.apps.compare.results_file import ResultsFile
 
-J = TypeVar("J")
-R = TypeVar("R")
 
 # A CSV file with thousands of rows takes more CPU time than this to save.  It is then saved less
 # often, to keep the workers busy; the journal still receives each run.
@@ -27,7 +25,7 @@ SLOW_SAVE_S: Final = 0.2
 PAUSE_AFTER_SLOW_SAVE_S: Final = 10.0
 
 
-class Collection(Generic[J, R]):
+class Collection[J, R]:
     """The jobs of a command, and the results that they have so far."""
 
     def __init__(self, jobs: Sequence[J], file: ResultsFile[R, Any], *, resume: bool) -> None:

@@ -14,7 +14,7 @@ import json
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.networks import NetworkFile, from_argument
 from podwire.apps.compare.methods import mixing_warning
@@ -27,12 +27,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
 # The result of one run, and the content of a file.
-R = TypeVar("R")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Format(Generic[R, T]):
+class Format[R, T]:
     """How one kind of results is stored."""
 
     of_runs: Callable[[Sequence[R]], T]
@@ -65,7 +63,7 @@ def read_csv_text(path: Path | None) -> str:
         raise UsageError(f"--csv: {path}: {error}") from None
 
 
-class ResultsFile(Generic[R, T]):
+class ResultsFile[R, T]:
     """The CSV file and its journal; without a ``path``, results are only merged in memory."""
 
     def __init__(self, path: Path | None, kind: Format[R, T], networks: str) -> None:

@@ -11,7 +11,7 @@ import os
 import sys
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire import features
 from podwire.apps.compare.processes import run_with_processes
@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 
     from podwire.apps.compare.sweeps import Combination
 
-J = TypeVar("J")
-R = TypeVar("R")
 
 VIRTUAL_TIME: Final = "virtual time"
 PROCESSES: Final = "processes"
@@ -90,7 +88,7 @@ def run_all(jobs: Sequence[Job]) -> Generator[tuple[int, Run | Failure]]:
     return run_each(jobs, _attempt, lambda job: job.setting.clock == VIRTUAL_TIME)
 
 
-def run_each(
+def run_each[J, R](
     jobs: Sequence[J], run: Callable[[J], R], is_virtual: Callable[[J], bool]
 ) -> Generator[tuple[int, R | Failure]]:
     """Yield each job's position and result; a job whose process dies is a Failure.
@@ -118,7 +116,7 @@ def run_each(
 
 
 @contextlib.contextmanager
-def _workers(run: Callable[[int], R]) -> Iterator[Workers[int, R]]:
+def _workers[R](run: Callable[[int], R]) -> Iterator[Workers[int, R]]:
     """Provide workers that call ``run`` in a new process each time; remove all they leave."""
 
     def work(fork: Callable[[], int]) -> R:
@@ -173,7 +171,7 @@ def _run(job: Job, report: Callable[[str], None]) -> Run:
     return Run(label(job.network, job.fields), setting, values, pace.limits)
 
 
-def attempt(job: object, run: Callable[[Callable[[str], None]], R]) -> R | Failure:
+def attempt[R](job: object, run: Callable[[Callable[[str], None]], R]) -> R | Failure:
     """Call ``run`` with a function that reports its steps; an expected error becomes a Failure."""
     # In a run in virtual time, the clocks of ``time`` are virtual too.
     began = os.times().elapsed

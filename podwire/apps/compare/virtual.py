@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from podwire.apps.compare.cluster import Layout, MeasuredCluster, Pod
 from podwire.apps.compare.crashes import failing_on_crash
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.sim.loop import SimLoop
     from podwire.testing.backends.virtual import Simulated
 
-T = TypeVar("T")
-
 
 def run_in_virtual_time(
     variant: Variant,
@@ -50,7 +48,7 @@ def run_in_virtual_time(
     return simulate_cluster(variant, Layout(nodes, racks, last_joins_later=True), seed, measure)
 
 
-def simulate_cluster(
+def simulate_cluster[T](
     variant: Variant,
     layout: Layout,
     seed: int,

@@ -279,7 +279,7 @@ def _optional(fields: Fields, name: str) -> str:
     return _required(fields, name) if name in fields else ""
 
 
-def _list(value: object, where: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
+def _list[T](value: object, where: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
     if not isinstance(value, list) or not 1 <= len(value) <= MAX_ITEMS:
         raise UsageError(
             f"{where}: expected a list of 1 to {MAX_ITEMS} items; start each item with '- '"

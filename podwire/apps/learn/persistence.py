@@ -104,7 +104,7 @@ class Persistence:
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 done = await self._machines.run_on_node(machine, ("test", "-e", path))
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             return None
         return not done.exit_code
 

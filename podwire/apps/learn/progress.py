@@ -39,7 +39,7 @@ def load(cluster: str) -> Progress | None:
     path = cluster_directory(cluster) / LESSON
     try:
         return Progress(**json.loads(path.read_bytes()))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except (OSError, ValueError, TypeError) as error:
         raise UsageError(

@@ -49,7 +49,7 @@ def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
         file.flush()
         try:
             run_podwire_now("up", f"--name={cluster}", "--detach", "--only-new", file.name)
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             remove(cluster)  # an interrupted "up" keeps it, but it is no lesson yet
             raise
     try:

@@ -56,7 +56,7 @@ class _Values(argcomplete.completers.BaseCompleter):
         paths = _files(prefix) if _may_be_path(action) else []
         try:
             values = _values(action, parser.prog.removeprefix("podwire "), parsed_args)
-        except (UsageError, OSError):  # a message would garble the line that is being edited
+        except UsageError, OSError:  # a message would garble the line that is being edited
             return paths
         # Only the last item of a comma-separated list is incomplete.
         head = prefix[: prefix.rfind(",") + 1]

@@ -206,7 +206,7 @@ class Adoption:
                 await client.status()
         except OtherVersionError as error:
             raise with_remedy(error, ClusterDirectory(self._name)) from None
-        except (PodwireError, TimeoutError):
+        except PodwireError, TimeoutError:
             return False
         return True
 

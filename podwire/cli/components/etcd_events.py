@@ -61,6 +61,6 @@ def _field(value: bytes, name: str) -> str:
     """Return a string of a JSON object, or ""; any client can write anything to these keys."""
     try:
         found = json.loads(value)[name]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return ""
     return found if isinstance(found, str) else ""

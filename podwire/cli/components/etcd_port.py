@@ -64,7 +64,7 @@ def _choose_substitute() -> int | None:
 def _last_substitute() -> int | None:
     try:
         return int((home() / _PORT_FILE).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

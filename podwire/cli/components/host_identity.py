@@ -76,7 +76,7 @@ def name_in_dns(address: str) -> str:
         done = subprocess.run(
             argv, capture_output=True, text=True, timeout=DNS_TIMEOUT_S, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return done.stdout.partition(" ")[2].strip()
 

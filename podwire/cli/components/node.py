@@ -99,7 +99,7 @@ def run(args: argparse.Namespace) -> int:
             try:
                 request = NodeRequest(name, ip, host)
                 await _serve(args, adoption, request, registry, env, switch, restart)
-            except (PodwireError, OSError, ExceptionGroup):
+            except PodwireError, OSError, ExceptionGroup:
                 if args.underlay is None and host and has_lost(host, plan.api_host):
                     restart(f"the host address {host} was lost during the start")
                 raise

@@ -80,7 +80,7 @@ def _is_own_cluster(cluster: Document, *, has_user: bool) -> bool:
     limit = x509.BasicConstraints(ca=True, path_length=0)
     try:
         return found is not None and any(each.value == limit for each in found.extensions)
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return False
 
 
@@ -92,5 +92,5 @@ def _ec_certificate(data: object, subject: str) -> x509.Certificate | None:
         found = x509.load_pem_x509_certificate(base64.b64decode(data))
         is_ec = isinstance(found.public_key(), ec.EllipticCurvePublicKey)
         return found if is_ec and found.subject.rfc4514_string() == subject else None
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return None

@@ -129,7 +129,7 @@ async def _probe(component: ComponentStatus) -> Mapping[str, object] | None:
                 )
             else:
                 await _request(component["endpoints"][0], _HTTP2_GREETING)
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return None
     return response
 

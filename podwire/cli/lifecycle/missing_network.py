@@ -32,7 +32,7 @@ async def correct_advice(status: ClusterStatus) -> None:
     try:
         async with RunningCluster(status["name"]).client(status, "podwire-status") as api:
             evidence = await gather(api, status, lean=True, reviews_dns=False)
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return  # The status must be shown also without access to the API.
     pods = awaited_pods(evidence)
     for node in nodes:

@@ -74,7 +74,7 @@ async def _print(args: argparse.Namespace, machines: list[MachineStatus]) -> int
     """Print the existing lines in order of time, and then new ones as they arrive."""
     failed: list[str] = []
 
-    async def batches(machine: MachineStatus) -> AsyncGenerator[list[Entry], None]:
+    async def batches(machine: MachineStatus) -> AsyncGenerator[list[Entry]]:
         try:
             if machine["lost"]:
                 raise PodwireError(machine["lost"])
@@ -92,13 +92,13 @@ async def _print(args: argparse.Namespace, machines: list[MachineStatus]) -> int
             failed.append(machine["name"])
             print(f"podwire: cannot read all logs: {reason}", file=sys.stderr, flush=True)
 
-    async def existing(stream: AsyncGenerator[list[Entry], None]) -> list[Entry]:
+    async def existing(stream: AsyncGenerator[list[Entry]]) -> list[Entry]:
         entries: list[Entry] = []
         while batch := await anext(stream, None):
             entries += batch
         return entries
 
-    async def follow(stream: AsyncGenerator[list[Entry], None]) -> None:
+    async def follow(stream: AsyncGenerator[list[Entry]]) -> None:
         async for batch in stream:
             _write(batch)
 

@@ -95,7 +95,7 @@ async def _request(switch: Path, control: Path | None, timeout_s: float) -> dict
         return {"responding": False}
     except OtherVersionError:
         raise
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return state
 
 

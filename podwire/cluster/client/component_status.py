@@ -172,7 +172,7 @@ async def _deleted_nodes(
     try:
         async with asyncio.timeout(timeout_s), RestClient(KubeConfig.from_file(kubeconfig)) as api:
             objects = await api.list(NODES)
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return set()
     names = {each["metadata"]["name"] for each in objects.items}
     unclaimed = names - {node.get("ip") for node in nodes}

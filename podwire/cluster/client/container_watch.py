@@ -75,7 +75,7 @@ class ContainerFollower:
             self._unsent[kind] = {"container": self._report["container"], kind: value}
             self._has_unsent.set()
 
-    async def _feed(self) -> AsyncGenerator[dict[str, Any], None]:
+    async def _feed(self) -> AsyncGenerator[dict[str, Any]]:
         while True:
             while self._unsent:
                 yield self._unsent.pop(next(iter(self._unsent)))
@@ -105,7 +105,7 @@ class ContainerFollower:
         if self.signals > known:
             self._on_sigterm()
 
-    async def _reports(self) -> AsyncGenerator[ContainerReport, None]:
+    async def _reports(self) -> AsyncGenerator[ContainerReport]:
         while True:
             try:
                 async with (
@@ -119,6 +119,6 @@ class ContainerFollower:
                 return
             except OtherVersionError:
                 raise
-            except (PodwireError, OSError):
+            except PodwireError, OSError:
                 yield {"state": "exited", "container": "", "signals": 0}
             await asyncio.sleep(RETRY_S)

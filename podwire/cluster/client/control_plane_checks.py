@@ -39,7 +39,7 @@ def _records() -> Iterator[tuple[str, Record]]:
     """Yield the readable records; the check of the state directory, or ``list``, reports others."""
     try:
         names = cluster_names()
-    except (OSError, UsageError):
+    except OSError, UsageError:
         return
     for name in names:
         try:

@@ -106,7 +106,7 @@ def _installed_from() -> str:
     try:
         text = importlib.metadata.distribution("podwire").read_text("direct_url.json")
         url = urlsplit(json.loads(text or "")["url"])
-    except (importlib.metadata.PackageNotFoundError, ValueError, KeyError):
+    except importlib.metadata.PackageNotFoundError, ValueError, KeyError:
         return ""
     path = Path(unquote(url.path))
     is_source = (path / "hatch_build.py").exists() or (path.suffix == ".gz" and path.exists())

@@ -373,7 +373,7 @@ def _is_over(pod: Pod) -> bool:
         return asyncio.run(ask())
     except ApiError as error:
         return error.is_not_found
-    except (ApiUnreachableError, PodwireError, OSError):
+    except ApiUnreachableError, PodwireError, OSError:
         return False
 
 

@@ -108,7 +108,7 @@ async def status_if_responding(name: str) -> ClusterStatus | None:
         return await fetch_status(name)
     except OtherVersionError:
         raise
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         return None
 
 

@@ -79,7 +79,7 @@ class Holder:
             if version and not VERSION.fullmatch(version):
                 raise ValueError(version)
             return cls(found["id"], text, found["has_left"], version, found.get("network", ""))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return cls("", "an unknown control plane")
 
 

@@ -84,7 +84,7 @@ def _listen_locally(plan: ClusterPlan) -> socket.socket | None:
     """Listen for the cluster's own processes, which otherwise use its port."""
     try:
         return UnixListener(str(plan.api_socket), PRIVATE).socket
-    except (OSError, UsageError):
+    except OSError, UsageError:
         return None
 
 

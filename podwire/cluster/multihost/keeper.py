@@ -146,7 +146,7 @@ class RosterKeeper:
                 await give_back(supervisor.plan.socket(state.component))
             await supervisor.end_processes([state])
 
-    async def _serve_roster(self, call: Call) -> AsyncGenerator[dict[str, Any], None]:
+    async def _serve_roster(self, call: Call) -> AsyncGenerator[dict[str, Any]]:
         sent = None
         while True:
             async with self._changed:

@@ -15,9 +15,7 @@ from podwire.emulator.spec.fields import IP_PATTERN, PREFIX_PATTERN, TOP, Fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
-    from typing import TypeVar
 
-    T = TypeVar("T")
 
 # The values of ``ipFamily``, with the families of pods and Services.
 IP_FAMILIES: Final = {"ipv4": (4,), "dual": (4, 6), "ipv6": (6,)}
@@ -47,7 +45,7 @@ def read_families(
     return families, given.get(4) or Prefix.parse(SERVICE_CIDR), cidr6
 
 
-def parse_pair(
+def parse_pair[T](
     text: str, where: str, families: Collection[int], parse: Callable[[str], T]
 ) -> dict[int, T]:
     """Parse one value, or one of each family; return them by family in the order given."""
@@ -114,7 +112,7 @@ def _parse_interface(text: str) -> Address:
     return Address(ip, int(length or 0))
 
 
-def in_order(families: Collection[int], ipv4: T | None, ipv6: T | None) -> tuple[T, ...]:
+def in_order[T](families: Collection[int], ipv4: T | None, ipv6: T | None) -> tuple[T, ...]:
     """Return the values of ``families``, in that order, without those that are unset."""
     return tuple(value for version in families if (value := ipv4 if version == 4 else ipv6))
 

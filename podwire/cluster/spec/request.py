@@ -78,7 +78,7 @@ class Record(NamedTuple):
                 asked[field] = tuple(asked[field])
             asked["etcd_access"] = EtcdAccess(**found.get("etcd_access", {}))
             return cls(Request(**asked), loopback_range, kubernetes_version)
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             return None
 
 

@@ -49,6 +49,6 @@ def _merged(path: Path, found: bytes, text: bytes, previous: bytes) -> bytes:
                 if key == "contexts" and entry["name"] in names:
                     ours[field] = {**(entry.get(field) or {}), **ours[field]}
             new[key] = [ours, *(entry for entry in entries if entry["name"] not in names)]
-    except (yaml.YAMLError, AttributeError, KeyError, TypeError):
+    except yaml.YAMLError, AttributeError, KeyError, TypeError:
         raise UsageError(f"{path}: is not a valid kubeconfig; repair or delete it") from None
     return write_yaml({**document, **new}).encode()

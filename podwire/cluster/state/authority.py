@@ -210,7 +210,7 @@ def _fits(
     """True if ``ca`` signed the certificate, and it has this key and all of ``names``."""
     try:
         cert.verify_directly_issued_by(ca)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return cert.public_key() == key.public_key() and has_names(cert, names)
 

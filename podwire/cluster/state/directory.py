@@ -288,7 +288,7 @@ class ClusterDirectory:
         """True if another process has a lock that conflicts with ``mode``."""
         try:
             lock = os.open(self._lock_path, os.O_RDWR)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         except OSError as error:
             raise UsageError(
@@ -317,7 +317,7 @@ class ClusterDirectory:
             return False
         try:
             return os.path.samestat(os.fstat(self._lock), self._lock_path.stat())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         except OSError:
             return True  # another error of the file system does not mean that it was removed
@@ -445,7 +445,7 @@ def _exists(path: Path) -> bool:
     """False only if the file certainly does not exist; other errors count as existing."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     except OSError:
         pass

@@ -137,7 +137,7 @@ class RecordFiles:
             launch = document.pop("launch")
             kind = Container if "engine" in launch else Terminal
             return StartRecord(kind(**launch), **document)
-        except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        except OSError, ValueError, TypeError, KeyError, AttributeError:
             return None
 
     def observe(self) -> Observation | None:

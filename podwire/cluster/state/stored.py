@@ -37,7 +37,7 @@ def read_record(directory: Path) -> Record | None:
 
     try:
         text = (directory / RECORD).read_text()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     record = Record.parse(text, directory.name)
     if record is None or record.request.network is None:

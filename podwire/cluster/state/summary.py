@@ -40,7 +40,7 @@ def read_summary(directory: Path, request: Request) -> Summary:
         return Summary.of(request.spec())
     try:
         summary = Summary(**json.loads((directory / SUMMARY).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         # Releases before 0.6.0 stored none.  Unlike clients and routers, nodes have CNI files.
         nodes = [*directory.glob("nodes/*/etc/cni")]
         summary = Summary(len(nodes), os.path.basename(request.network))

@@ -108,7 +108,7 @@ async def ask(path: Path, **request: object) -> dict[str, Any] | None:
             )
             with contextlib.closing(writer):
                 response: dict[str, Any] = json.loads(await reader.readline())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
     if "error" in response:
         raise UsageError(response["error"])

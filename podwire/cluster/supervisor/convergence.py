@@ -24,7 +24,7 @@ async def until_converged(topology: Topology, connect: Callable[[str], NodeClien
         try:
             async with connect(name) as router:
                 return await router.until_settled()
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             return -1  # it is down
 
     names = [machine.name for machine in topology.machines if machine.speaks_bgp]

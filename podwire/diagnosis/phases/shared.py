@@ -6,7 +6,7 @@ import asyncio
 import math
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.probes.choices import (
     further_probes,
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     # Sends one probe to each server.
     Send = Callable[[Sequence[Server]], Awaitable[list[Probed]]]
 
-T = TypeVar("T")
 
 # A probe across two nodes takes about a millisecond; a TCP SYN is sent again after 1 s.
 DEFAULT_TIMEOUT_S: Final = 1.0
@@ -173,7 +172,7 @@ def _to_untried_endpoints(
     return [connect for connect in connects if (connect.address, connect.endpoint) in untried]
 
 
-def repeated(items: Sequence[T], at_least: int) -> list[T]:
+def repeated[T](items: Sequence[T], at_least: int) -> list[T]:
     """Repeat all items equally often, so that there are at least so many."""
     return list(items) * math.ceil(at_least / len(items))
 

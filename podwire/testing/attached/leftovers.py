@@ -48,7 +48,7 @@ async def describe_leftovers(status: ClusterStatus) -> list[str]:
             obj = now[each.uid].obj if each.uid in now else None
             if obj is not None and (each.is_created or each.undone(obj) != obj):
                 (faults if is_fault(each) else objects).append(describe(each))
-    except (PodwireError, OSError):
+    except PodwireError, OSError:
         objects.append("perhaps objects, which the API server cannot list now")
     lines = [f"{_LEFT}: {fault}; '{suggest('heal')}' undoes that" for fault in sorted(faults)]
     if objects:

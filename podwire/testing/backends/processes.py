@@ -8,7 +8,7 @@ import json
 import tempfile
 from abc import abstractmethod
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire import features
 from podwire.cluster.client.faults import injector_parts
@@ -42,14 +42,13 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.warm import Running
 
-T = TypeVar("T")
 
 WITH_PARENT: Final = "--with-parent"
 # How long a supervisor may take to end before it is looked what is wrong.
 ENDING_S: Final = 5.0
 
 
-def run_blocking(work: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine from synchronous code, whether or not this thread has an event loop."""
     from concurrent.futures import ThreadPoolExecutor
 

@@ -84,7 +84,7 @@ class Holdings:
             try:
                 for _ in range(holding.count):
                     holding.release(target)
-            except (RuntimeError, ValueError):
+            except RuntimeError, ValueError:
                 # Only its own thread can release a reentrant lock.  Or a method that was bound
                 # before the hooks existed has released it already.
                 if holding.thread != _thread.get_ident():

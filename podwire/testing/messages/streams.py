@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.net.wire.tcp import SYN
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
     from podwire.testing.messages.history import History, Loss
     from podwire.testing.messages.pods import Pod
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 # Of handshakes, and of ends with undelivered messages.  Drops of older ones are not attributed.
 MAX_ENDS: Final = 4096
@@ -43,7 +41,7 @@ MAX_WITHOUT_PEER: Final = 8
 SAME_MESSAGE_S: Final = 0.001
 
 
-def remember(table: dict[K, V], key: K, value: V, limit: int) -> None:
+def remember[K, V](table: dict[K, V], key: K, value: V, limit: int) -> None:
     """Add an item to a table, and remove its oldest item if it then exceeds the limit."""
     table[key] = value
     if len(table) > limit:

@@ -118,7 +118,7 @@ class PatchSet:
             try:
                 owner: Any = instance or self._unwrap(pkgutil.resolve_name(path))
                 original = self._unwrap(getattr(owner, name))
-            except (ImportError, AttributeError):
+            except ImportError, AttributeError:
                 _reject_missing(target)
                 continue
             saved = vars(owner).get(name)

@@ -136,7 +136,7 @@ def _missing_nodes(cluster: Cluster, item: pytest.Item) -> list[str]:
         return []
     try:
         source = inspect.getsource(item.module)
-    except (OSError, TypeError):  # a generated module
+    except OSError, TypeError:  # a generated module
         return []
     names = missing_nodes(source, item.originalname, cluster.nodes)
     return [f"the attached cluster has no {' or '.join(names)}"] if names else []

@@ -74,7 +74,7 @@ def _finalize(item: pytest.Item, finalizer: Callable[[], object]) -> None:
     __tracebackhide__ = True
     try:
         finalizer()
-    except (Exception, pytest.fail.Exception):
+    except Exception, pytest.fail.Exception:
         describe_clusters(state_of(item))
         raise
 

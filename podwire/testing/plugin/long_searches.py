@@ -78,7 +78,7 @@ class _Runner:
                 spreading.spread(items, workers)
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any]:
         """Move the entry of a search to the report."""
         outcome = yield
         if outcome.excinfo is None and ENTRY in vars(item):

@@ -279,7 +279,7 @@ class VirtualTest:
                         # The forks of a search, which describe nothing, have no terminal.
                         with rejecting_unused():
                             await (traced(self.item.config, test) if describe else test)
-                    except (Exception, pytest.fail.Exception):
+                    except Exception, pytest.fail.Exception:
                         await reporter.describe()  # before the fixtures clean up
                         raise
                     if self.has_reported_failure():
@@ -287,7 +287,7 @@ class VirtualTest:
                 self.plan.teardown.begin()
                 if self.cluster is not None:  # a fork never stops its cluster, which does this too
                     self.cluster._supervision.raise_remaining(None)
-            except (Exception, pytest.fail.Exception):
+            except Exception, pytest.fail.Exception:
                 self.sections = await reporter.describe()
                 raise
             finally:

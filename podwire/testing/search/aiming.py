@@ -99,7 +99,7 @@ def _functions_in(path: str) -> list[tuple[int, int, str]]:
     """Return the first line, the last line and the name of each function, the outer ones first."""
     try:
         tree = ast.parse("".join(linecache.getlines(path)))
-    except (SyntaxError, ValueError):  # the code was generated from a template
+    except SyntaxError, ValueError:  # the code was generated from a template
         return []
     found = []
     for node in ast.walk(tree):

@@ -6,20 +6,19 @@ import pickle
 import shutil
 import zlib
 from collections import deque
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.testing.backends.leftovers import create_directory
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-T = TypeVar("T")
 
 # At most twice as many entries are in memory.
 BATCH_SIZE: Final = 64
 
 
-class Backlog(Generic[T]):
+class Backlog[T]:
     """First in, first out.  The entries between the ends wait in files, one for each batch."""
 
     def __init__(self) -> None:

@@ -205,7 +205,7 @@ class _Search:
         )
         name = "guide" if shard.total == 1 else f"guide {shard}"
         guide = Guide(seeded_rng(seed, name).random, calm.reached, shard)
-        lists = map(classics.scenarios, calm.scopes, calm.lengths_s)
+        lists = map(classics.scenarios, calm.scopes, calm.lengths_s, strict=False)
         first = classics.first_run(calm.scopes, is_guided=guide.has_enough_moments)
         positions = classics.positions(max(map(len, lists), default=0), first)
         guide_numbers = itertools.count()

@@ -47,7 +47,7 @@ class Original(NamedTuple):
                     content = Path(path).read_bytes()
             elif not stat.S_ISDIR(status.st_mode):
                 return None
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return cls(path)
         except OSError:
             return None

@@ -18,7 +18,7 @@ def source_paths(name: str) -> list[str]:
     if all(part.isidentifier() for part in name.split(".")):
         try:
             spec = importlib.util.find_spec(name)
-        except (ImportError, ValueError):  # its parent is missing, or is not a package
+        except ImportError, ValueError:  # its parent is missing, or is not a package
             spec = None
     if spec is None:
         raise UsageError(

@@ -32,7 +32,7 @@ import traceback
 import warnings
 from collections import deque
 from multiprocessing.connection import Connection, Pipe, wait
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from podwire.emulator.base.clock import unfrozen_s
 from podwire.emulator.base.errors import PodwireError
@@ -44,8 +44,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 # The types of a job and of its result.
-J = TypeVar("J")
-R = TypeVar("R")
 
 # How many results may wait for an earlier, slower job, for each worker.
 LOOKAHEAD: Final = 8
@@ -68,7 +66,7 @@ def worker_count(sharing: int = 1) -> int:
     return max(1, math.ceil(usable_cpus()) // sharing)
 
 
-class Workers(Generic[J, R]):
+class Workers[J, R]:
     """A pool of up to ``count`` workers, which are started when they are needed."""
 
     def __init__(
@@ -228,7 +226,7 @@ class Workers(Generic[J, R]):
             number = self._busy.pop(worker)
             try:
                 result = worker.recv()
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 self._kill_worker(worker)
                 result = _WORKER_KILLED
             if number is not None:
@@ -312,7 +310,7 @@ def _silence() -> None:
                     os.dup2(file.fileno(), stream.fileno())
 
 
-class _Worker(Generic[J, R]):
+class _Worker[J, R]:
     """The state of a worker, and of the processes that are forked from it."""
 
     def __init__(self, parent: Connection) -> None:

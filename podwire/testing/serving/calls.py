@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery.objects import name_of
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.machines import Machines
     from podwire.testing.serving.supervision import Watch
-
-T = TypeVar("T")
 
 
 class CallInterruptedError(PodwireError):
@@ -44,7 +42,7 @@ def bind_call(function: object, args: Sequence[object]) -> Callable[[], Awaitabl
     return call
 
 
-async def call_in_pod(
+async def call_in_pod[T](
     machines: Machines,
     client: RestClient,
     pod: Object,
@@ -63,7 +61,7 @@ async def call_in_pod(
     async def main() -> None:
         try:
             results.append(await function())
-        except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
+        except asyncio.CancelledError, GeneratorExit, KeyboardInterrupt:
             raise
         except BaseException as error:  # pytest's outcomes are not of the class Exception
             place = f"{pod['metadata']['namespace']}/{name_of(pod)}"

@@ -110,7 +110,7 @@ class HostProgram:
 
         try:
             await first_of(wait(), until_exit(self.process))
-        except (PodwireError, TimeoutError):
+        except PodwireError, TimeoutError:
             if self.process.returncode is None and await self._has_pod(client):
                 raise
 

@@ -187,7 +187,7 @@ async def until_listening(process: Process, network: AsyncioNetwork, port: int) 
     while process.returncode is None:
         try:
             _, writer = await network.open_connection("127.0.0.1", port)
-        except (OSError, PodwireError):  # a pod that has completed has no network
+        except OSError, PodwireError:  # a pod that has completed has no network
             await asyncio.sleep(POLL_S)
             continue
         writer.close()

@@ -218,7 +218,7 @@ def _parameters(program: object) -> list[str] | None:
         return None
     try:
         parameters = inspect.signature(program).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return [
         each.name

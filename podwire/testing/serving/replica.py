@@ -251,7 +251,7 @@ class Replica:
             async with asyncio.timeout(EXIT_REPORT_S):
                 try:
                     await self._network.getaddrinfo(self._pod)  # needs a running container
-                except (OSError, PodwireError):
+                except OSError, PodwireError:
                     await asyncio.wait({run.killed})
 
     def _report_ready(self) -> None:
@@ -354,7 +354,7 @@ class Replica:
                         server.close()
                 elif self._tls is not None:
                     raise UsageError("tls= does not apply to a main function: set up TLS in it")
-            except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt, SystemExit):
+            except asyncio.CancelledError, GeneratorExit, KeyboardInterrupt, SystemExit:
                 raise
             except BaseException as error:  # pytest's outcomes are not of the class Exception
                 explain_failed_start(error, self._pod)
@@ -382,7 +382,7 @@ class Replica:
         while True:
             try:
                 return await call()
-            except (ConnectionError, PodwireError):
+            except ConnectionError, PodwireError:
                 if self._is_awaited():
                     raise
                 await asyncio.sleep(RETRY_S)

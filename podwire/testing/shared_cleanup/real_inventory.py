@@ -43,7 +43,7 @@ def type_of(value: bytes) -> tuple[str, str] | None:
             return api_version.decode(), _field(rest, _SECOND_FIELD)[0].decode()
         obj = parse_json(value)
         return str(obj["apiVersion"]), str(obj["kind"])
-    except (ValueError, LookupError, TypeError):  # another program's data
+    except ValueError, LookupError, TypeError:  # another program's data
         return None
 
 

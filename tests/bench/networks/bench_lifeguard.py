@@ -157,7 +157,7 @@ def main() -> None:
         baseline = baseline or found
         detections = [detection_s(settings, seed) for seed in range(DETECTION_RUNS)]
         first_s, all_s = map(statistics.median, zip(*detections, strict=True))
-        shares = " | ".join(map(_share, found, baseline))
+        shares = " | ".join(map(_share, found, baseline, strict=False))
         print(f"| {title} | {shares} | {first_s:.1f} s | {all_s:.1f} s |", flush=True)
     print(f"\n{time.process_time():.0f} s of CPU time")
 

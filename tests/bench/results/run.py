@@ -76,7 +76,7 @@ def _measure(section: Section, setup: Setup, within_s: float | None) -> str | No
             for line in section(setup):
                 print(line, flush=True)
                 lines.append(line)
-    except (Exception, SystemExit, pytest.fail.Exception, pytest.skip.Exception):
+    except Exception, SystemExit, pytest.fail.Exception, pytest.skip.Exception:
         traceback.print_exc()
         return None
     return "\n".join(lines)

@@ -68,7 +68,7 @@ def alive(pid: int) -> bool:
     """Return True unless the process has exited, whether or not it was reaped."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return stat.rpartition(")")[2].split()[0] != "Z"
 

@@ -65,7 +65,7 @@ def state_of(file: Path) -> str:
     try:
         pid = int(Path(f"{file}.pid").read_text())
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return state.strip("ZX")
 

@@ -1,10 +1,14 @@
 """A kubelet's /metrics agree with the node's own tools."""
 
+from typing import TYPE_CHECKING
+
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from podwire import Cluster
 from tests.support.builders import pod
+
+if TYPE_CHECKING:
+    from podwire import Cluster
 
 pytestmark = pytest.mark.e2e
 

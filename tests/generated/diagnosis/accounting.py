@@ -75,7 +75,7 @@ async def check_accounting(api: RestClient, findings: Sequence[Json], asked_at: 
     try:
         async with asyncio.timeout(_LIST_TIMEOUT_S):
             pods = (await api.list(PODS)).items
-    except (PodwireError, TimeoutError):
+    except PodwireError, TimeoutError:
         assert findings, "diagnose reports nothing, although the API is unavailable"
         return
     missing = unaccounted(pods, findings, asked_at)

@@ -271,7 +271,7 @@ class Clients:
         for namespace, name in new.values():
             try:
                 await self._cluster.wait(f"pod/{name}", namespace=namespace, timeout=_NEW_POD_S)
-            except (PodwireError, TimeoutError):
+            except PodwireError, TimeoutError:
                 return {name: "it does not start"}
         await asyncio.sleep(_PROGRAMMED_S if new else 0)
         old, self._pods = self._pods, self._pods | new

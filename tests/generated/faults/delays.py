@@ -56,7 +56,7 @@ class Delay(NamedTuple):
             return now() - began
 
         async with asyncio.timeout(PATIENCE_S):
-            return await asyncio.gather(*map(timed, range(PROBES), probes))
+            return await asyncio.gather(*map(timed, range(PROBES), probes, strict=False))
 
 
 async def socket_probes(peer: Peer) -> dict[str, list[Probe]]:

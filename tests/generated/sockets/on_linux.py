@@ -105,7 +105,7 @@ class _PeerProcess:
         threads = Path(f"/proc/{self._process.pid}/task").iterdir()
         try:
             return all("S (sleeping)" in (each / "status").read_text() for each in threads)
-        except (FileNotFoundError, ProcessLookupError):  # a thread has just exited
+        except FileNotFoundError, ProcessLookupError:  # a thread has just exited
             return False
 
     def kill(self) -> None:

@@ -24,7 +24,7 @@ def _number(path: str) -> float:
     try:
         with open(path) as file:
             return float(file.read())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0.0
 
 

@@ -45,11 +45,11 @@ class Server:
         assert host is not None
         return f"{call.param('prefix', str)}{host.name}"
 
-    async def echo(self, call: Call) -> AsyncGenerator[object, None]:
+    async def echo(self, call: Call) -> AsyncGenerator[object]:
         while value := await call.feed.get():
             yield value
 
-    async def flood(self, call: Call) -> AsyncGenerator[object, None]:
+    async def flood(self, call: Call) -> AsyncGenerator[object]:
         try:
             while True:
                 self.flooded += len(CHUNK)

@@ -1,11 +1,12 @@
 """Sidecars, probes, volumes and deadlines in a whole cluster, also across faults of the node."""
 
 import asyncio
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire import Cluster
+if TYPE_CHECKING:
+    from podwire import Cluster
 
 pytestmark = pytest.mark.podwire(time="virtual", nodes=1)
 

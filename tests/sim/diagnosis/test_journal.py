@@ -4,9 +4,8 @@ import asyncio
 import base64
 import contextlib
 import json
-from collections.abc import AsyncGenerator
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -20,6 +19,9 @@ from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
 from podwire.testing.backends.virtual import Simulated
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
 
 pytestmark = pytest.mark.slow
 READER = """

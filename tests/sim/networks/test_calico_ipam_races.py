@@ -323,7 +323,7 @@ class StormNode:
         while True:
             try:
                 await verb(*args)
-            except (EtcdError, DatastoreError):
+            except EtcdError, DatastoreError:
                 await asyncio.sleep(1)
             else:
                 return
@@ -339,7 +339,7 @@ class StormNode:
                 self.journal[container] = format_ip(ips[0])
                 await resources.apply(self._endpoint(container, format_ip(ips[0])))
                 return
-        except (EtcdError, DatastoreError):
+        except EtcdError, DatastoreError:
             pass
         await self._retry(self._delete, ipam, resources, container)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given, settings
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
 
-T = TypeVar("T", bound="Event")
 ALIVE, SUSPECT, DEAD, LEFT = MemberState
 
 
@@ -43,7 +42,7 @@ def octets_sent(world: GossipWorld) -> int:
     return sum(host.octets + 28 * host.packets for host in world.hosts)
 
 
-def told(world: GossipWorld, kind: type[T]) -> list[T]:
+def told[T: "Event"](world: GossipWorld, kind: type[T]) -> list[T]:
     return [event for host in world.hosts for _, event in host.events if isinstance(event, kind)]
 
 

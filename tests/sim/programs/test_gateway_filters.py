@@ -62,7 +62,7 @@ async def timed(cluster: Cluster, url: str, method: str = "GET", **more: Any) ->
     async with cluster.session() as http, http.request(method, url, **more) as response:
         try:
             await response.read()
-        except (aiohttp.ClientPayloadError, aiohttp.ClientOSError):
+        except aiohttp.ClientPayloadError, aiohttp.ClientOSError:
             return "cut off", round(loop.time() - began, 1)
         return response.status, round(loop.time() - began, 1)
 

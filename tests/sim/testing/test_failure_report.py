@@ -3,8 +3,7 @@
 import asyncio
 import contextlib
 import re
-from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import aiohttp
 import pytest
@@ -13,6 +12,9 @@ import podwire
 from podwire.testing.report import begin
 from podwire.testing.report.builder import sections
 from tests.support.builders import pod
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
 
 TIMELINE = "recent events and fault timeline"
 POLICY = {

@@ -1,13 +1,16 @@
 """/metrics of the API server and the kubelets: the values are those of what happened."""
 
 import asyncio
+from typing import TYPE_CHECKING
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from podwire import Cluster
 from podwire.agents.apiserver.handlers.request_counts import MAX_SERIES, Labels, RequestCounts
 from podwire.agents.node.control.failures.drop_log import MAX_FLOWS
+
+if TYPE_CHECKING:
+    from podwire import Cluster
 
 
 async def value(cluster: Cluster, name: str, **labels: str) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.net.addr import Prefix, parse_ip
@@ -60,10 +60,9 @@ class BridgedPods:
         """Stop what still runs."""
 
 
-P = TypeVar("P", bound=BridgedPods)
-
-
-def run_scenario(pods: Callable[[], P], scenario: Callable[[P], Coroutine[Any, Any, None]]) -> None:
+def run_scenario[P: BridgedPods](
+    pods: Callable[[], P], scenario: Callable[[P], Coroutine[Any, Any, None]]
+) -> None:
     """Run a scenario with pods in virtual time."""
     loop = SimLoop()
 

@@ -28,7 +28,7 @@ class Node:
     async def netns(self) -> Any:
         return [{"name": "a", "addresses": ["10.2.0.1"], "devices": ["eth0"]}]
 
-    async def capture(self, *_: str, stop: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+    async def capture(self, *_: str, stop: AsyncIterator[Any]) -> AsyncGenerator[Any]:
         if self.is_broken:
             raise ConnectionError("the node is gone")
         yield {"data": self.file}

@@ -78,5 +78,5 @@ def _parse_entry(text: bytes) -> Entry | None:
         fields["address"] = Address(*fields["address"])
         fields["held"] = tuple(fields.get("held", ()))
         return Entry(**fields, before=before, after=after)
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return None

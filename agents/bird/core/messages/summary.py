@@ -39,7 +39,7 @@ def summarize(kind: int, body: bytes, with_path_ids: Collection[Afi] = ()) -> st
             return _summarize_update(body, with_path_ids)
         if kind == NOTIFICATION:
             return Notification.parse(body).text
-    except (BgpPeerError, NlriError):
+    except BgpPeerError, NlriError:
         return "malformed"
     return ""
 

@@ -119,7 +119,7 @@ class CalicoConf:
                 bool(feature.get("ip_addrs_no_ipam")),
                 bool(feature.get("floating_ips")),
             )
-        except (ValueError, TypeError, OverflowError):
+        except ValueError, TypeError, OverflowError:
             problem = "'mtu' must be an integer, and the pools in 'ipam' must be lists"
             raise CniError(f"error parsing configuration list {path}: {problem}") from None
         if ipam.get("type") != "calico-ipam":

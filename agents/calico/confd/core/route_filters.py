@@ -72,7 +72,7 @@ def filter_rules(spec: Mapping[str, Any], rules: str, internal: Const) -> tuple[
         try:
             conditions = _conditions(rule, internal)
             body = (*_operations(rule), Accept() if rule.get("action") == "Accept" else Reject())
-        except (UsageError, ValueError):
+        except UsageError, ValueError:
             continue
         if not conditions:
             statements += body

@@ -245,7 +245,7 @@ def _text_of(cell: Cell, resource: Resource, cluster: Cluster) -> str:
     """The text of a cell, "" if the stored value is invalid, so that the others are shown."""
     try:
         return cell(resource, cluster)
-    except (AttributeError, TypeError, ValueError, IndexError):
+    except AttributeError, TypeError, ValueError, IndexError:
         return ""
 
 

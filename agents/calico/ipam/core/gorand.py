@@ -112,7 +112,9 @@ def compute_constant(index: int) -> int:
     # The final state's values are numbers _STEPS … _STEPS + 606 of the sequence, oldest first.
     start = (_FEED - index - _STEPS - 1) % _LENGTH
     coefficients, values = _coefficients(), _first_values()
-    return sum(map(int.__mul__, coefficients, values[start : start + _LENGTH])) & _MASK
+    return (
+        sum(map(int.__mul__, coefficients, values[start : start + _LENGTH], strict=False)) & _MASK
+    )
 
 
 @functools.cache

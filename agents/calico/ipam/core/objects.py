@@ -34,7 +34,7 @@ def block_object(key: str, value: Object) -> Object | None:
     """Return the IPAMBlock of a stored block; None if the value is invalid."""
     try:
         spec = AllocationBlock.from_value(value).to_value()
-    except (ParsingError, TypeError):
+    except ParsingError, TypeError:
         return None
     claimed = spec.pop("affinity_claim_time", None)
     spec["attributes"] = [_without_nulls(each) for each in spec["attributes"] or ()]

@@ -59,7 +59,7 @@ def read_pools(found: Iterable[KVPair]) -> tuple[Pool, ...]:
             cidr = read_cidr(spec["cidr"])
             parse_selector(spec["nodeSelector"])
             parse_selector(spec.get("namespaceSelector") or "")
-        except (UsageError, KeyError):
+        except UsageError, KeyError:
             continue
         pools.append(
             Pool(

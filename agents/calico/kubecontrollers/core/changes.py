@@ -61,5 +61,5 @@ def _owner_of(kvp: KVPair) -> Owner | None:
         if kvp.key.startswith(_NODES):
             return "", kubernetes_node(kvp.value)
         return namespace_of(kvp.value), str(spec_of(kvp.value).get("pod") or "")
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         return None

@@ -219,6 +219,6 @@ def _labels_in(text: object) -> dict[str, Any]:
     """The labels in an annotation; empty if its value is invalid."""
     try:
         labels = json.loads(text) if isinstance(text, str) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         labels = None
     return labels if isinstance(labels, dict) else {}

@@ -126,7 +126,7 @@ def check_overlap(pool: Resource, others: Iterable[Resource]) -> None:
             continue
         try:
             overlap = read_cidr(other["spec"]["cidr"]).overlaps(cidr)
-        except (UsageError, KeyError, TypeError):
+        except UsageError, KeyError, TypeError:
             continue
         if overlap:
             raise ValidationError(

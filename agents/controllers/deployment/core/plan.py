@@ -338,7 +338,7 @@ def _inherited(deployment: Object) -> dict[str, str]:
 def _number(obj: Object, annotation: str) -> int | None:
     try:
         return int(annotations_of(obj)[annotation])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

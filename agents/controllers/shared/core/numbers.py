@@ -25,5 +25,5 @@ def scaled_value(value: Any, total: int, *, round_up: bool) -> int:
         return math.ceil(share / 100) if round_up else share // 100
     try:
         return int(value or 0)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0

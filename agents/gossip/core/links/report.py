@@ -106,7 +106,7 @@ def parse_report(meta: bytes) -> Report | None:
         if text is None:
             return None
         return NO_PROBLEMS if text == ALL_LINKS_OK else _parse_words(text)
-    except (GossipMessageError, UsageError, ValueError):
+    except GossipMessageError, UsageError, ValueError:
         return None
 
 

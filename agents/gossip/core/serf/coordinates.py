@@ -81,7 +81,7 @@ class Coordinate(NamedTuple):
             vector = fields[b"Vec"]  # type: ignore[index]
             rest = [fields[key] for key in (b"Error", b"Adjustment", b"Height")]  # type: ignore[index]
             numbers = [float(number) for number in (*vector, *rest)]
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise GossipMessageError(f"coordinate: invalid fields {fields!r:.80}") from None
         if len(vector) != DIMENSIONS or not all(map(math.isfinite, numbers)):
             raise GossipMessageError("coordinate: expected eight finite numbers")

@@ -265,7 +265,7 @@ class Queries:
                 else:
                     tag, expression = (str(value[key], "utf-8") for key in (b"Tag", b"Expr"))
                     passes = each[:1] == bytes((_TAG,)) and _matches(expression, tags.get(tag, ""))
-            except (GossipMessageError, KeyError, TypeError, ValueError):
+            except GossipMessageError, KeyError, TypeError, ValueError:
                 return False
             if not passes:
                 return False

@@ -18,9 +18,7 @@ MIN_INTERVAL_S: Final = 0.1
 SETTLE_S: Final = 0.05
 
 
-async def changes(
-    kernel: Kernel, services: Services, interval_s: float
-) -> AsyncGenerator[bool, None]:
+async def changes(kernel: Kernel, services: Services, interval_s: float) -> AsyncGenerator[bool]:
     """Yield True after a change, and False after each interval without one."""
     loop, woken, is_relinked = asyncio.get_running_loop(), asyncio.Event(), False
 

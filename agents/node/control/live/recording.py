@@ -39,7 +39,7 @@ class Recording(ProtocolReport):
         self._count = 0
         self._woken = asyncio.Event()
 
-    async def until_fed(self, feed: asyncio.Queue[Any]) -> AsyncGenerator[list[Any], None]:
+    async def until_fed(self, feed: asyncio.Queue[Any]) -> AsyncGenerator[list[Any]]:
         """Yield an empty batch, and then all events up to the moment when ``feed`` gets an item."""
         ending = asyncio.create_task(feed.get(), name="recording.ending")
         ending.add_done_callback(lambda _: self._woken.set())

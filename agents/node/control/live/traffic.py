@@ -44,7 +44,7 @@ _Key = tuple[int, ...]
 
 async def reports(
     kernel: Kernel, config: NodeConfig, interval_s: float
-) -> AsyncGenerator[list[Conversation], None]:
+) -> AsyncGenerator[list[Conversation]]:
     """Yield the traffic of each interval that has any; the hooks exist only meanwhile."""
     kernel.expose(kernel.root)
     meter = _Meter(kernel, config)

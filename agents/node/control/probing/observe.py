@@ -42,7 +42,7 @@ class Observer:
             NodeMethod.NETNS: self.netns,
         }
 
-    async def capture(self, call: Call) -> AsyncGenerator[CaptureChunk, None]:
+    async def capture(self, call: Call) -> AsyncGenerator[CaptureChunk]:
         """Serve ``NodeClient.capture``."""
         kernel = self._kernel
         ns = kernel.netns(call.param("netns", str, "") or kernel.root.name)

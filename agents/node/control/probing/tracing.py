@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.agents.node.control.probing import probes
 from podwire.agents.node.control.probing.probes import Probe
@@ -53,10 +53,9 @@ HEAD_START_S: Final = 0.25
 IN_TURN_S: Final = 1.5
 
 _Key = tuple[str, int, int, bytes]
-T = TypeVar("T")
 
 
-def _counts_as_probing(
+def _counts_as_probing[T](
     handler: Callable[[Tracer, Call], Awaitable[T]],
 ) -> Callable[[Tracer, Call], Awaitable[T]]:
     """Add the time that a handler takes to its tracer's ``periods``."""

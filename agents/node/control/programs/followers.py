@@ -58,7 +58,7 @@ class Followers:
         while any(each.acknowledged != self._report(each.pod) for each in self._followers):
             await self._changed.wait()
 
-    async def follow(self, call: Call) -> AsyncGenerator[ContainerReport, None]:
+    async def follow(self, call: Call) -> AsyncGenerator[ContainerReport]:
         """Yield each state of a pod's first container, until the pod is deleted."""
         follower, has_existed = _Follower(call.param("pod", str)), call.param("has_existed", bool)
         if "/" not in follower.pod:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
 
 from podwire.agents.weave.core.gob.cursor import (
     Cursor,
@@ -38,7 +38,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-class GobType(Generic[T]):
+class GobType[T]:
     """A type of this program, whose values are ``T``."""
 
     name: str = ""
@@ -198,7 +198,7 @@ class Struct(GobType[T]):
         out.append(0)
 
     def definition(self, number: int, parts: list[int]) -> Definition:
-        fields = tuple(map(FieldDefinition, self.fields, parts))
+        fields = tuple(map(FieldDefinition, self.fields, parts, strict=False))
         return Definition(struct=StructDefinition(Common(self.name, number), fields))
 
     def reader(self, types: SenderTypes, number: int) -> Callable[[Cursor], T]:

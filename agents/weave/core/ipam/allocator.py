@@ -386,7 +386,7 @@ class Allocator(Holdings):
         try:
             kind = UnicastKind(data[0])
             requested = None if kind is UnicastKind.RING_UPDATE else parse_range(data[1:])
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             raise MeshError(f"IPallocation: unknown message {data[:1].hex()!r}") from None
         except GobError as error:
             raise MeshError(f"IPallocation: {error}") from None

@@ -30,7 +30,7 @@ def session_key(private_key: bytes, their_public_key: bytes, password: bytes) ->
     """Return the key that both ends derive; None if the public key is invalid."""
     try:
         shared = Box(PrivateKey(private_key), PublicKey(their_public_key)).shared_key()
-    except (CryptoError, RuntimeError):
+    except CryptoError, RuntimeError:
         return None
     return hashlib.sha256(shared + password).digest()
 
@@ -56,5 +56,5 @@ class Cipher:
         """Decrypt; None for what was not sealed with this key and number."""
         try:
             return crypto_secretbox_open(data, self._nonce + sequence.to_bytes(8, "big"), self._key)
-        except (CryptoError, ValueError):
+        except CryptoError, ValueError:
             return None

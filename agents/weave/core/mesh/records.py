@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 import re
 from itertools import compress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from podwire.agents.weave.core.channel import Connections, MeshError, Peer, PeerConnection
@@ -40,8 +40,6 @@ MAX_TEXT: Final = 255
 # Summaries that are remembered, since each comes from several neighbours: five versions of 200.
 MAX_REMEMBERED: Final = 1024
 _NOTHING: Final[Mapping[int, Encoded]] = {}
-
-T = TypeVar("T")
 
 
 class _Summary(NamedTuple):
@@ -276,7 +274,7 @@ def _uint_at(data: bytes, position: int) -> tuple[int, int]:
     return int.from_bytes(data[position + 1 : after], "big"), after
 
 
-def _read(definitions: bytes, messages: list[bytes], kind: GobType[T]) -> list[T]:
+def _read[T](definitions: bytes, messages: list[bytes], kind: GobType[T]) -> list[T]:
     decoder = Decoder(definitions + b"".join(messages))
     return [decoder.read(kind) for _ in messages]
 

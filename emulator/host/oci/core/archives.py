@@ -118,7 +118,7 @@ def _docker(read: Read, architecture: str) -> dict[tuple[str, ...], list[Source]
         try:
             config, layers, names = each["Config"], each["Layers"], each.get("RepoTags") or []
             texts = [config, *layers, *names]
-        except (TypeError, KeyError, AttributeError):
+        except TypeError, KeyError, AttributeError:
             texts = [None]
         if not all(isinstance(text, str) for text in texts) or not isinstance(names, list):
             raise ImageError(f"{DOCKER}: an image needs Config and Layers")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import posixpath
 from enum import Enum
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.host.oci.core.documents import ImageError
 
@@ -63,8 +63,8 @@ class _Folder:
 
 
 # A string is the target of a symbolic link.
-_Node: TypeAlias = "_Folder | str | What"
-_Path: TypeAlias = tuple[str, ...]
+type _Node = "_Folder | str | What"
+type _Path = tuple[str, ...]
 
 
 class LayerTree:

@@ -44,7 +44,7 @@ def parse_config(text: str) -> dict[str, Any] | None:
     """Parse a file of logins; returns None if it is malformed."""
     try:
         document = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return document if isinstance(document, dict) else None
 
@@ -110,7 +110,7 @@ def _is_host(pattern: str, host: str) -> bool:
     patterns, labels = wanted.split("."), name.split(".")
     if wanted_port != port or len(patterns) != len(labels):
         return False
-    return all(map(fnmatch.fnmatchcase, labels, patterns))
+    return all(map(fnmatch.fnmatchcase, labels, patterns, strict=False))
 
 
 def _login(entry: object) -> Login | None:

@@ -96,5 +96,5 @@ def read_record(data: bytes) -> StoredImage | None:
             int(document.get("first_user", 0)),
             tuple(Origin(*each) for each in document.get("origins", ())),
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError, ImageError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError, ImageError:
         return None

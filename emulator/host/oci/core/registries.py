@@ -84,7 +84,7 @@ def url_origin(url: str) -> tuple[str, str, int]:
         port = parts.port or {"http": 80, "https": 443}[parts.scheme]
         if parts.hostname and parts.scheme in ("http", "https"):
             return parts.scheme, parts.hostname, port
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         pass
     raise ImageError(f"{url.partition('?')[0]!r} is not an HTTP or HTTPS URL")
 
@@ -101,7 +101,7 @@ def complaint(status: int, reason: str, body: bytes) -> str:
     try:
         errors = json.loads(body)["errors"]
         message = "; ".join(f"{each['code'].lower()}: {each.get('message', '')}" for each in errors)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         message = ""
     if status in (401, 403):
         text = "pull access denied, repository does not exist or may require authorization"

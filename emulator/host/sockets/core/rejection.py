@@ -113,6 +113,6 @@ class Rejection:
             return bytes(msgpack.packb({"Seq": int(seq), "Error": self._text}))
         except msgpack.OutOfData:
             return b""
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             self.is_done = True
             return b""

@@ -68,7 +68,7 @@ def _int(value: Any) -> int:
     else:
         try:
             found = int(value)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise CelError("integer overflow") from None
     if not is_int64(found):
         raise CelError("integer overflow")
@@ -78,7 +78,7 @@ def _int(value: Any) -> int:
 def _uint(value: Any) -> Uint:
     try:
         found = Uint(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise CelError(f"type conversion error from '{type_name(value)}' to 'uint'") from None
     if not is_uint64(found):
         raise CelError("unsigned integer overflow")
@@ -132,7 +132,7 @@ def _in_zone(get: Callable[[datetime.datetime], int]) -> Callable[..., int]:
                 where: datetime.tzinfo = datetime.timezone(-offset if found[1] == "-" else offset)
             else:
                 where = zoneinfo.ZoneInfo(zone)
-        except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+        except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
             raise CelError(f"unknown time zone {zone}") from None
         return get(value.at(where))
 
@@ -250,7 +250,7 @@ def _format(text: str, args: list[Any]) -> str:
                     return f"{int(value):b}"
                 case "o":
                     return f"{int(value):o}"
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise CelError(f"error during formatting: {kind} clause") from None
         raw = value.encode().hex() if isinstance(value, str) else f"{int(value):x}"
         return raw.upper() if kind == "X" else raw

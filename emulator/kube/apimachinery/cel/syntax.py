@@ -293,7 +293,7 @@ class _Parser:
         if token.kind == "text":
             try:
                 return Node("literal", token.at, _unquoted(token.text))
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 text = f"invalid string literal: {token.text}"
                 raise ExpressionError(self._source, [(token.at, text)]) from None
         if token.kind == "name":

@@ -100,7 +100,7 @@ def equal(a: Any, b: Any) -> bool:
     if kind is not type(b):
         return kind in _NUMBERS and type(b) in _NUMBERS and bool(a == b)
     if kind is list:
-        return len(a) == len(b) and all(map(equal, a, b))
+        return len(a) == len(b) and all(map(equal, a, b, strict=False))
     if kind is dict:
         return a.keys() == b.keys() and all(equal(value, b[key]) for key, value in a.items())
     if kind is Optional:

@@ -31,7 +31,7 @@ def client_side_fields(
     """
     try:
         applied = json.loads(dig(live, "metadata", "annotations", ANNOTATION) or "null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     if not isinstance(applied, dict) or applied.get("apiVersion") != resource.group_version:
         return {}

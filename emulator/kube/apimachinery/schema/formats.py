@@ -33,7 +33,7 @@ def _raises_nothing(read: Callable[[str], object]) -> Callable[[str], bool]:
     def check(text: str) -> bool:
         try:
             read(text)
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             return False
         return True
 

@@ -42,7 +42,7 @@ def read_dns(span: Span) -> Layer | None:
             )
             for section in (message.answer, message.authority, message.additional)
         )
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return None
     questions = tuple(f"{to_text(each.rdtype)}? {each.name}" for each in message.question)
     flags = f"{dns.flags.to_text(message.flags)} {dns.flags.edns_to_text(message.ednsflags)}"

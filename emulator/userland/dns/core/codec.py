@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.userland.dns.core.message import Client, Request, encode_reply, parse_query
 
@@ -15,8 +15,6 @@ MAX_REMEMBERED: Final = 1024
 _ID_BYTES: Final = 2
 
 _Key = tuple[object, ...]
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class Lasting(NamedTuple):
@@ -79,7 +77,7 @@ class Codec:
         return request.id.to_bytes(_ID_BYTES) + known[1][_ID_BYTES:]
 
 
-def _remember(table: dict[K, V], key: K, value: V) -> None:
+def _remember[K, V](table: dict[K, V], key: K, value: V) -> None:
     if len(table) >= MAX_REMEMBERED:
         del table[next(iter(table))]
     table[key] = value

@@ -87,7 +87,7 @@ class _Review:
             if self._bench.blocks(self._stored) != replica.loaded:
                 return False
             return all(replica.given.read(p) == text for p, text in self._stored.files.items())
-        except (CorefileError, OSError):
+        except CorefileError, OSError:
             return False
 
     @cached_property

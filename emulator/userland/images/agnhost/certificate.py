@@ -42,7 +42,7 @@ def server_context(ctx: ContainerContext, cert_file: str, key_file: str) -> ssl.
             raise CertificateError(f"open {name}: {os_reason(error)}") from None
     try:
         return tls_context(*parts)
-    except (ssl.SSLError, OSError):
+    except ssl.SSLError, OSError:
         if not HAS_TLS:
             raise CertificateError(NO_TLS) from None
         raise CertificateError(

@@ -229,7 +229,7 @@ class _Httpd:
         except TimeoutError:
             line = "AH01102: error reading status line from remote server"
             return self._site.failure(504, info, ("proxy_http:error", f"{line} {place}"))
-        except (EmptyReplyError, BadReplyError, ShortBodyError):
+        except EmptyReplyError, BadReplyError, ShortBodyError:
             line = "AH01102: error reading status line from remote server"
             return self._site.failure(502, info, ("proxy_http:error", f"{line} {place}"))
         except OSError as error:

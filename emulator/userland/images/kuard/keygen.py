@@ -138,5 +138,5 @@ def _id_of(message: bytes) -> str:
     """The number of a message; empty if the server sends something else."""
     try:
         return str(json.loads(message)["id"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return ""

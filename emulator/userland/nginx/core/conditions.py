@@ -61,5 +61,5 @@ def _seconds(text: str) -> float:
     try:
         moment = email.utils.parsedate_to_datetime(text)
         return moment.replace(tzinfo=datetime.UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return -1.0

@@ -58,7 +58,7 @@ def basic_credentials(request: Request) -> tuple[bytes, bytes]:
         return b"", b""
     try:
         user, colon, password = base64.b64decode(text.lstrip(), validate=True).partition(b":")
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b"", b""
     return (user, password) if colon else (b"", b"")
 

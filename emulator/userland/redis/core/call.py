@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.userland.redis.core.values import (
     MAX_INT,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.redis.core.resp import Reply
     from podwire.emulator.userland.redis.core.server import Server
 
-Args: TypeAlias = list[bytes]
+type Args = list[bytes]
 T = TypeVar("T", bytes, List, Hash, Set, SortedSet)
 NEGATIVE_TIMEOUT: Final = "ERR timeout is negative"
 

@@ -8,7 +8,7 @@ them.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, TypeAlias, Union
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PeerError
 
@@ -86,9 +86,7 @@ class NullList:
 NULL_LIST: Final = NullList()
 OK: Final = Simple("OK")
 QUEUED: Final = Simple("QUEUED")
-Reply: TypeAlias = Union[
-    bytes, int, float, Simple, Failure, NullList, "Sequence[Reply]", None
-]  # fmt: skip
+type Reply = bytes | int | float | Simple | Failure | NullList | "Sequence[Reply]" | None  # fmt: skip
 
 
 def score_text(score: float, *, shortest: bool) -> bytes:

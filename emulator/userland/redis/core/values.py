@@ -6,7 +6,7 @@ import math
 import re
 from bisect import bisect_left, insort
 from fractions import Fraction
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PeerError
 
@@ -102,7 +102,7 @@ class SortedSet:
         return None if score is None else bisect_left(self.order, (score, member))
 
 
-Value: TypeAlias = bytes | List | Hash | Set | SortedSet
+type Value = bytes | List | Hash | Set | SortedSet
 
 
 def kind_of(value: Value) -> str:

@@ -133,7 +133,7 @@ def calculate(operator: str, left: float, right: float) -> float:
                 return math.fmod(left, right)
         power = left**right
         return power if isinstance(power, float) else math.nan
-    except (ZeroDivisionError, ValueError):
+    except ZeroDivisionError, ValueError:
         raise UsageError("division by zero") from None
     except OverflowError:
         return math.inf

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from contextlib import nullcontext
 from enum import IntEnum, auto
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -13,9 +13,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.node_changes import KernelEffect
     from podwire.emulator.net.stack.netns import NetNs
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class Phase(IntEnum):
@@ -104,7 +101,7 @@ class Difference(ABC):
         return nullcontext()
 
 
-class Values(Difference, Generic[K, V]):
+class Values[K, V](Difference):
     """A difference of values by key, such as addresses; None stands for an absent value."""
 
     def __init__(self, ns: NetNs, changed: Mapping[K, tuple[V | None, V | None]]) -> None:
@@ -124,7 +121,9 @@ class Values(Difference, Generic[K, V]):
                 yield key, before, after
 
 
-def compared(before: Mapping[K, V], after: Mapping[K, V]) -> dict[K, tuple[V | None, V | None]]:
+def compared[K, V](
+    before: Mapping[K, V], after: Mapping[K, V]
+) -> dict[K, tuple[V | None, V | None]]:
     """Return both values of each key that differs, in the order of ``before``."""
     if before == after:
         return {}

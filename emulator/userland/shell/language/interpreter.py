@@ -234,7 +234,7 @@ class Interpreter:
             with contextlib.suppress(OSError):  # standard error may be closed
                 report(self.ctx, error)
             return EXIT_SYNTAX
-        except (ShellExitError, BrokenPipeError):
+        except ShellExitError, BrokenPipeError:
             raise
         except Exception as error:
             return report_failure(self.ctx, self.ctx.shell, error)

@@ -87,7 +87,7 @@ class PageSources:
                 if ctx.files.exists(name)
             }
             return kubeconfig.choose(kubeconfig.read(texts, ctx.files.read), "", "").namespace
-        except (OSError, PodwireError):  # kubectl reports it
+        except OSError, PodwireError:  # kubectl reports it
             return "default"
 
     def objects(self, resource: Resource, namespace: str) -> list[str]:

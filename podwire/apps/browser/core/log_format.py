@@ -9,7 +9,7 @@ import binascii
 import json
 import re
 import zlib
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from podwire.apps.browser.core.input_log import (
     LINES,
@@ -27,8 +27,6 @@ from podwire.apps.browser.core.input_log import (
 )
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text import base64url
-
-T = TypeVar("T")
 
 FORMAT: Final = "podwire-session"
 VERSION: Final = 1
@@ -105,7 +103,7 @@ def _inflate(encoded: bytes) -> bytes:
     inflater = zlib.decompressobj()
     try:
         data = inflater.decompress(base64url.decode(encoded), MAX_BYTES)
-    except (binascii.Error, zlib.error):
+    except binascii.Error, zlib.error:
         data = b""
     if not inflater.eof:
         raise UsageError("the link is incomplete or damaged; copy all of it, or use a saved file")
@@ -184,7 +182,7 @@ def _read_moment(fields: dict[str, Any], place: str, earliest_ms: int) -> Moment
     return Moment(at_ms, Digest(int(digest[1]), int(digest[2], 16)))
 
 
-def _field(
+def _field[T](
     fields: dict[str, Any], key: str, kind: type[T], place: str, default: T | None = None
 ) -> T:
     value = fields.get(key, default)

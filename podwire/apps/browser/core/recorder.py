@@ -171,7 +171,7 @@ def _values(body: str) -> str:
         if "verb" in fields:
             return " ".join((fields["verb"], *fields["targets"]))
         return f"{fields['source']} to {fields['target']}"
-    except (ValueError, RecursionError, LookupError, TypeError):
+    except ValueError, RecursionError, LookupError, TypeError:
         return body
 
 

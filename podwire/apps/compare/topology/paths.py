@@ -85,6 +85,6 @@ class Paths:
             # The route names no node: a daemon forwards the packets, as Weave's does.
             if name not in self._detours:
                 self._detours[name] = await self._cluster.detours(name)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             return None  # it is restarting
         return self._numbers.get(self._detours[name].get(pod.node, pod.node))

@@ -69,7 +69,7 @@ def _get(url: str) -> bytes:
             data: bytes = response.read(MAX_DOWNLOAD_BYTES + 1)
     except OSError as error:
         reason = printable(str(getattr(error, "reason", error)))
-    except (http.client.HTTPException, ValueError):
+    except http.client.HTTPException, ValueError:
         # Their messages can quote the URL of a proxy, with its password.
         reason = "the response or the proxy's URL is not valid"
     else:

@@ -104,7 +104,7 @@ def _archive(file: Path) -> Chart | None:
                 is_top = member.name.removeprefix("./").partition("/")[2] == FILE_NAME
                 if is_top and member.isfile() and (content := archive.extractfile(member)):
                     return Chart(file, _fields(content.read().decode(errors="replace")))
-    except (tarfile.TarError, zlib.error, EOFError, OSError):
+    except tarfile.TarError, zlib.error, EOFError, OSError:
         return None
     return None
 

@@ -134,7 +134,7 @@ def _selector(written: Any) -> Selector:
         written = {"matchLabels": labels}
     try:
         parsed = from_label_selector(written)
-    except (SelectorError, AttributeError, TypeError):
+    except SelectorError, AttributeError, TypeError:
         parsed = None
     if not parsed:
         return Selector(())

@@ -75,7 +75,7 @@ class Kustomization:
                 if not isinstance(text, str) or dig(entry, "options"):
                     return None
                 patches += load_yaml(text, repeated_keys=True)
-            except (OSError, UsageError):
+            except OSError, UsageError:
                 return None
         return patches or None
 

@@ -186,7 +186,7 @@ class _Start:
         roles = functools.partial(bootstrap.write_roles, self._client, self._config.apiserver)
         try:
             await roles()
-        except (ApiError, ApiUnreachableError):
+        except ApiError, ApiUnreachableError:
             # An upgrade changes the roles, and a user's webhook for them needs running nodes.
             retries = bootstrap.until_done(roles, "the roles", self._env.log)
             self._group.create_task(retries, name="upstream.roles")

@@ -80,7 +80,7 @@ async def until_pods_are_accepted(client: RestClient) -> None:
     while True:
         try:
             await client.get(SERVICEACCOUNTS, "default", "default")
-        except (ApiError, ApiUnreachableError):
+        except ApiError, ApiUnreachableError:
             await asyncio.sleep(POLL_S)
         else:
             return

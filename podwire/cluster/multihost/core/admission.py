@@ -93,7 +93,10 @@ class Admission:
     def found(self, first: Member) -> Roster:
         """Return the roster of a new cluster, whose first machine has the nodes of the spec."""
         hosts = self._next_hosts(Roster(0, ()), len(self.spec.machines))
-        return Roster(1, (replace(first, nodes=(*map(self._entry, self.spec.machines, hosts),)),))
+        return Roster(
+            1,
+            (replace(first, nodes=(*map(self._entry, self.spec.machines, hosts, strict=False),)),),
+        )
 
     def resume(self, roster: Roster, first: Member) -> Roster:
         """Update the first machine after its restart: it keeps its nodes, but not its clients."""

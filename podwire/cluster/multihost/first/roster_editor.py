@@ -218,7 +218,7 @@ class RosterEditor:
                 self._supervisor_of(machine) as owner,
             ):
                 await owner.retire_nodes(volumes)
-        except (PodwireError, OSError):
+        except PodwireError, OSError:
             if volumes:
                 warnings.append(f"machine {machine} does not respond; files of its nodes remain")
         # While the roster has the nodes, no new one can take their addresses and subnets.

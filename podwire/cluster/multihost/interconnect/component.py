@@ -244,7 +244,7 @@ class Interconnect:
     async def _release(self, call: Call) -> None:
         self._mesh.held_until = 0.0
 
-    async def _links(self, call: Call) -> AsyncGenerator[list[LinkStatus], None]:
+    async def _links(self, call: Call) -> AsyncGenerator[list[LinkStatus]]:
         while True:
             changed = self._changed
             statuses = self._mesh.status()

@@ -115,7 +115,7 @@ async def _connect(
             f"{where}: not a machine of this cluster ({error.verify_message}); "
             "if the cluster was re-created, join it again"
         ) from None
-    except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
+    except ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError:
         raise ConnectionResetError(errno.ECONNRESET, f"{where} closed the connection") from None
     except (ssl.SSLError, WireError) as error:
         problem = error.reason if isinstance(error, ssl.SSLError) else error

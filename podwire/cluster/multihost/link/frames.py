@@ -97,7 +97,7 @@ def unpack(payload: bytes | memoryview, **types: Any) -> dict[str, Any]:
     """Return a document, which must have the fields in ``types``, or raise WireError."""
     try:
         document = msgpack.unpackb(payload, strict_map_key=False)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise WireError("a message is not valid MessagePack") from None
     if not isinstance(document, dict):
         raise WireError("a message is not a map")

@@ -110,7 +110,7 @@ class Listener:
     def _accept(self) -> None:
         try:
             sock, (host, *_) = self._sock.accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return
         except OSError as error:
             self._warn("", f"cannot accept connections on port {self.port}: {error}")

@@ -7,7 +7,7 @@ import contextlib
 import errno
 import socket
 import struct
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cluster.multihost.link import frames
 from podwire.cluster.multihost.link.frames import MAX_DATA_BYTES, Kind
@@ -16,7 +16,7 @@ from podwire.emulator.base.errors import WireError
 if TYPE_CHECKING:
     from podwire.cluster.multihost.link.link import Link
 
-Pair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Pair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 # What a side may send before the other has read it.
 WINDOW_BYTES: Final = 512 * 1024

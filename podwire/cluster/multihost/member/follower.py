@@ -107,7 +107,7 @@ class Follower:
                 rosters = await stack.enter_async_context(SupervisorClient(self._first))
                 # The stand-in of a lost machine accepts the connection, and then closes it.
                 await client.deadline()
-            except (PodwireError, OSError):
+            except PodwireError, OSError:
                 # The caller of a removal has already drained the nodes.
                 undone = "changed" if call.method == SupervisorMethod.ADD_NODE else "removed"
                 raise PodwireError(

@@ -129,7 +129,7 @@ class Exchange:
         finally:
             del self._outboxes[outbox]
 
-    async def serve(self, call: Call) -> AsyncGenerator[Update, None]:
+    async def serve(self, call: Call) -> AsyncGenerator[Update]:
         """On the first machine: take a member's reports, and send it the others' and the faults."""
         machine = call.param("machine", str)
 
@@ -183,7 +183,7 @@ class Exchange:
     async def _share(self, first: SharingClient) -> None:
         own = self._peers.own
 
-        async def feed() -> AsyncGenerator[Report, None]:
+        async def feed() -> AsyncGenerator[Report]:
             while True:
                 if report := (await outbox.take()).get(own):
                     yield report

@@ -24,7 +24,7 @@ FOLLOW_POLL_S: Final = 0.1
 
 async def stream_logs(
     plan: ClusterPlan, component: str | None, *, follow: bool
-) -> AsyncGenerator[list[Entry], None]:
+) -> AsyncGenerator[list[Entry]]:
     """Yield batches of lines, and an empty one when all earlier lines have been sent."""
     logs = LogLines(plan.directory / "logs", component=component)
     for turn in itertools.count():

@@ -169,7 +169,7 @@ class Sharing:
             raise UsageError(f"machine {self.peers.own} has no component {name!r}")
         return name
 
-    def _serve_logs(self, call: Call) -> AsyncGenerator[list[Entry], None]:
+    def _serve_logs(self, call: Call) -> AsyncGenerator[list[Entry]]:
         name = call.param("component", str, None)
         component = None if name is None else self._check_own(name)
         return stream_logs(self._supervisor.plan, component, follow=call.param("follow", bool))
@@ -184,8 +184,6 @@ async def _serve_clock(call: Call) -> float:
     return time.monotonic()
 
 
-def _serve_in_time(
-    handler: Handler, call: Call
-) -> Awaitable[object] | AsyncGenerator[object, None]:
+def _serve_in_time(handler: Handler, call: Call) -> Awaitable[object] | AsyncGenerator[object]:
     check_deadline(call)
     return handler(call)

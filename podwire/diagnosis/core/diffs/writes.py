@@ -42,7 +42,7 @@ def writes_of(pipelines: Sequence[Pipeline], evidence: Evidence) -> list[Write]:
     for pipeline in pipelines:
         try:
             write = _created(pipeline, evidence) or _edited(pipeline[0], evidence, writes)
-        except (jsonpatches.PatchError, strategic.PatchError, ValueError):
+        except jsonpatches.PatchError, strategic.PatchError, ValueError:
             continue  # the server would reject it too
         if write is not None:
             earlier = writes.get(write.label, write)
@@ -62,7 +62,7 @@ def is_empty_patch(pipeline: Pipeline, evidence: Evidence) -> bool:
     try:
         patch, patch_type = _patch_of(pipeline[0], call)
         patched = _patched(kind, obj, patch, patch_type)
-    except (jsonpatches.PatchError, strategic.PatchError, ValueError):
+    except jsonpatches.PatchError, strategic.PatchError, ValueError:
         return False
     return _normalized(patched) == _normalized(obj) and not _has_unknown_field(patch, obj)
 

@@ -67,7 +67,7 @@ def watched(value: Any) -> Any:
 def differs_where_read(copy: Any, other: Any) -> bool:
     """Return whether another value differs from a ``watched`` copy in a field that was read."""
     if isinstance(copy, list) and isinstance(other, list):
-        return len(copy) != len(other) or any(map(differs_where_read, copy, other))
+        return len(copy) != len(other) or any(map(differs_where_read, copy, other, strict=False))
     if not isinstance(copy, _Watched):
         return not is_same(copy, other)
     if not isinstance(other, dict) or bool(copy) != bool(other):

@@ -10,7 +10,7 @@ Services likewise prefers those with a finding or with traffic.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.text.phrases import counted
 from podwire.map.core.keys import finding_key
@@ -85,8 +85,6 @@ _MORE_SERVICES_WIDTH: Final = 110
 # Where the caption on a segment's bar can begin, and how much of the bar's edge labels may touch.
 _SEGMENT_CAPTION_X: Final = 120
 _SEGMENT_EDGE: Final = 4
-
-_Item = TypeVar("_Item", bound=Pod | Service)
 
 
 def place_workloads(
@@ -207,7 +205,9 @@ def _tunnel_name(node: NodeState, bridge: str) -> str | None:
     return names[0]
 
 
-def _choose(items: Sequence[_Item], room: int, wanted: Container[str] = ()) -> list[_Item]:
+def _choose[Item: Pod | Service](
+    items: Sequence[Item], room: int, wanted: Container[str] = ()
+) -> list[Item]:
     """Return the items that fit, in their order, preferring those with ``wanted`` keys.
 
     If not all of them fit, one place is left for the number of the others.

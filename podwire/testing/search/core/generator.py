@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS, names_of
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
     # Returns a number from 0 up to 1.
     Uniform = Callable[[], float]
-
-T = TypeVar("T")
 
 
 def _draws_by_name() -> dict[str, tuple[FaultKind, Draw]]:
@@ -213,7 +211,7 @@ def repeated_by_weight(kinds: Iterable[str]) -> list[str]:
     return repeated
 
 
-def pick(uniform: Uniform, choices: Sequence[T]) -> T:
+def pick[T](uniform: Uniform, choices: Sequence[T]) -> T:
     """Return a random one of the choices."""
     return choices[int(uniform() * len(choices))]
 

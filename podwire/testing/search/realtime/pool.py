@@ -219,7 +219,7 @@ class RealPool:
             attempt = self._attempts[connection]
             try:
                 message = connection.recv()
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 message = None
             if message is not None and not isinstance(message, Finished):
                 attempt.is_starting = False

@@ -210,7 +210,7 @@ class _Reaper:
         while reader.poll():
             try:
                 message = reader.recv()
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 return False
             if message is Phase.TESTING:
                 self._meter.restart_delays(process_tree.descendants())

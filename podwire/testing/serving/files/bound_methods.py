@@ -45,7 +45,7 @@ def _has_writable_file() -> bool:
         import fcntl
 
         numbers = {int(name) for name in os.listdir(DESCRIPTORS)}
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return True
     for number in numbers.difference(STANDARD_STREAMS):
         with contextlib.suppress(OSError):  # the listing's own

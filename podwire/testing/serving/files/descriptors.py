@@ -80,7 +80,7 @@ def file_id(number: int) -> FileId | None:
     """Return the identity of a descriptor's file, or None if it is not open."""
     try:
         status = os.fstat(number)
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return None
     return status.st_dev, status.st_ino
 
@@ -89,7 +89,7 @@ def number_of(file: Any) -> int | None:
     """Return the descriptor of a file object, or None if it has none."""
     try:
         return int(file.fileno())
-    except (AttributeError, OSError, ValueError):  # it is gone, closed or detached
+    except AttributeError, OSError, ValueError:  # it is gone, closed or detached
         return None
 
 

@@ -6,7 +6,7 @@ import asyncio
 import concurrent.futures
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.net.sim.loop import SimLoop
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from podwire.testing.instances.instance import Instance
 
-T = TypeVar("T")
 
 # How often a waiting thread checks that its container and the event loop still run.
 CHECK_S: Final = 0.1
@@ -47,7 +46,7 @@ def check_can_wait(instance: Instance, what: str) -> None:
     check_alive(instance)
 
 
-def wait(
+def wait[T](
     instance: Instance, what: str, work: Callable[[], Coroutine[Any, Any, T]], timeout: float | None
 ) -> T:
     """Run ``work`` on the event loop, and block the calling thread until it ends."""

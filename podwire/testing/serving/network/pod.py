@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import PodwireError
@@ -17,26 +17,25 @@ if TYPE_CHECKING:
 
     from podwire.testing.instances.instance import Instance
 
-T = TypeVar("T")
 AddressInfo = tuple[socket.AddressFamily, socket.SocketKind, int, str, tuple[Any, ...]]
 
 PROTOCOLS: Final = {socket.SOCK_STREAM: socket.IPPROTO_TCP, socket.SOCK_DGRAM: socket.IPPROTO_UDP}
 
 
-async def in_kernel(
+async def in_kernel[T](
     instance: Instance, function: Callable[..., Coroutine[Any, Any, T]], *args: Any
 ) -> T:
     """Await a function of the pod's network, which keeps running while the pod is frozen."""
     check_alive(instance)
     try:
         return await kernel_task(instance, _after_changes(instance, function, *args))
-    except (OSError, PodwireError):
+    except OSError, PodwireError:
         if instance.check_container is not None:
             await kernel_task(instance, instance.check_container())
         raise
 
 
-async def _after_changes(
+async def _after_changes[T](
     instance: Instance, function: Callable[..., Coroutine[Any, Any, T]], *args: Any
 ) -> T:
     if (last := instance.last_change) is not None and not last.done():
@@ -58,7 +57,7 @@ def queue_change(
         instance.last_change = kernel_task(instance, change(instance.last_change))
 
 
-def kernel_task(instance: Instance, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def kernel_task[T](instance: Instance, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Start a task outside the pod, which is cancelled when the instance dies."""
     task = instance.loop.create_task(work, name="pod.socket", context=outside_pods())
     instance.sockets[task] = lambda: outside_pods().run(task.cancel)

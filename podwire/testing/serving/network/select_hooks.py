@@ -48,7 +48,7 @@ def _wait_for_events(call: Hook, timeout_s: float | None) -> Any:
         nonlocal result
         try:
             result = result if any(result) else call(0)  # an edge is reported only once
-        except (OSError, ValueError):  # another thread has closed a descriptor
+        except OSError, ValueError:  # another thread has closed a descriptor
             return True
         return any(result)
 

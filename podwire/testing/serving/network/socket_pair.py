@@ -52,7 +52,7 @@ def _readable_bytes(descriptor: int) -> int:
 
     try:
         return memoryview(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4))).cast("i")[0]
-    except (OSError, ValueError):  # another thread is closing the descriptor
+    except OSError, ValueError:  # another thread is closing the descriptor
         return 0
 
 

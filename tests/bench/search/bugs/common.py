@@ -54,7 +54,7 @@ async def post(url, http=None):
         try:
             async with http.post(f"http://{url}") as response:
                 return response.ok
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return False
 
 

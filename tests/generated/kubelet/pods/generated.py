@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from tests.generated.kubelet.pods.design import (
     INVALID_PROBES,
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     WeightedSteps = Iterator[tuple[float, Callable[[], Plan]]]
 
-T = TypeVar("T")
 
 # Too short for a container on a busy host to react, so all containers ignore SIGTERM.
 SHORT_GRACE_S: Final = 3
@@ -45,7 +44,7 @@ def generate(seed: int) -> Plan:
     return plan.delete(_sometimes(rng, 0.4, OTHER_GRACE_S[plan.pod.grace_s], None))
 
 
-def _sometimes(rng: random.Random, share: float, values: Sequence[T], default: T = "") -> T:
+def _sometimes[T](rng: random.Random, share: float, values: Sequence[T], default: T = "") -> T:
     return rng.choice(values) if rng.random() < share else default
 
 

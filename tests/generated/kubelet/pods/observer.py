@@ -33,7 +33,9 @@ async def observe(cluster: JudgedCluster, plans: Mapping[str, Plan]) -> dict[str
     """Run cases concurrently, divided between the nodes."""
     cases, nodes = list(plans.items()), cluster.nodes
     shares = [dict(cases[index :: len(nodes)]) for index in range(len(nodes))]
-    observed = await asyncio.gather(*map(partial(_observe_node, cluster), nodes, shares))
+    observed = await asyncio.gather(
+        *map(partial(_observe_node, cluster), nodes, shares, strict=False)
+    )
     return dict(sorted(ChainMap(*observed).items()))
 
 

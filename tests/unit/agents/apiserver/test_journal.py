@@ -3,9 +3,7 @@
 import asyncio
 import json
 import os
-from collections.abc import AsyncGenerator
-from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -27,6 +25,10 @@ from podwire.agents.apiserver.journal.core.log import (
 )
 from podwire.agents.apiserver.journal.stored import StoredJournal
 from podwire.agents.apiserver.upstream.extensions.core import audit
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from pathlib import Path
 
 Object = dict[str, Any]
 

@@ -2,7 +2,6 @@
 
 import errno
 import os
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,6 +13,7 @@ from podwire.diagnosis.core.journal.change_list import ChangeList
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
 
 def fail(*_: object) -> None:

@@ -22,7 +22,7 @@ def contains(found: Any, wanted: Any) -> bool:
     if isinstance(wanted, list):
         if not isinstance(found, list) or len(found) != len(wanted):
             return False
-        return all(map(contains, found, wanted))
+        return all(map(contains, found, wanted, strict=False))
     return bool(found == wanted)
 
 

@@ -57,7 +57,7 @@ def _validate(obj: Object) -> list[FieldError]:
     out = []
     try:
         request = base64.b64decode(spec.get("request") or "")
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         request = b""
     if _PEM not in request:
         text = "PEM block type must be CERTIFICATE REQUEST"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import V6
 from podwire.emulator.net.stack.netfilter.extension import (
@@ -120,10 +120,7 @@ class Command:
         self.listing: frozenset[str] = frozenset()
 
 
-E = TypeVar("E", bound=Extension)
-
-
-class Loaded(Generic[E]):
+class Loaded[E: Extension]:
     """One -m or -j with the options given to it so far."""
 
     __slots__ = ("extension", "given")

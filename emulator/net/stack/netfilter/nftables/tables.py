@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.hooks import Hook
     from podwire.emulator.net.stack.netfilter.nftables.statements import DropIt, Go, Rule
 
-T = TypeVar("T")
 
 # Addresses that a set remembers, as nft makes such sets.
 MAX_REMEMBERED: Final = 65535
@@ -145,7 +144,7 @@ class TableChange:
                 table.maps[name].elements[key] = element
 
 
-def _put(parts: dict[str, T], changes: dict[str, T | None]) -> None:
+def _put[T](parts: dict[str, T], changes: dict[str, T | None]) -> None:
     for name, part in changes.items():
         if part is None:
             parts.pop(name, None)

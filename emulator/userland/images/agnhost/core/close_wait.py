@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Final, NamedTuple, TypeVar
-
-O = TypeVar("O", "ServerOptions", "ClientOptions")  # noqa: E741
+from typing import Final, NamedTuple
 
 
 class ServerOptions(NamedTuple):
@@ -28,7 +26,7 @@ SERVER: Final = "nat-closewait-server"
 CLIENT: Final = "nat-closewait-client"
 
 
-def read_options(text: str, defaults: O) -> O:
+def read_options[O: ("ServerOptions", "ClientOptions")](text: str, defaults: O) -> O:
     """Options from JSON; names match in any case, as in Go; raises ValueError."""
     try:
         given = json.loads(text)

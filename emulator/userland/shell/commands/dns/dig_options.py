@@ -150,7 +150,7 @@ def type_of(word: str) -> int:
     """The number of a type of records, 0 for other words."""
     try:
         return int(dns.rdatatype.from_text(word.upper()))
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return 0
 
 
@@ -158,7 +158,7 @@ def class_of(word: str) -> int:
     """The number of a class, 0 for other words."""
     try:
         return int(dns.rdataclass.from_text(word.upper()))
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return 0
 
 

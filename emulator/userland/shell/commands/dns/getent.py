@@ -47,7 +47,7 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     for key in keys:
         try:
             name, addresses = await _entry(ctx, database, key)
-        except (OSError, ResolveError):
+        except OSError, ResolveError:
             status = EXIT_NOT_FOUND
             continue
         if database == "hosts":

@@ -47,7 +47,7 @@ async def _print_host(ctx: ShellContext, host: str, title: str, server: str = ""
     """Print a host with its addresses and their names; False if it has none."""
     try:
         _, addresses = await look_up(ctx, host, server)
-    except (socket.gaierror, OSError):
+    except socket.gaierror, OSError:
         if title == "Name:":
             return False
         addresses = [host]  # a server without a name
@@ -55,7 +55,7 @@ async def _print_host(ctx: ShellContext, host: str, title: str, server: str = ""
     for number, address in enumerate(addresses, 1):
         try:
             name, _ = await look_up(ctx, address, server)
-        except (socket.gaierror, OSError):
+        except socket.gaierror, OSError:
             name = ""
         ctx.out(f"Address {number}: {address}{f' {name}' if name else ''}\n")
     return True

@@ -71,7 +71,7 @@ async def tar(ctx: ShellContext, argv: list[str]) -> int:
         return await _read(
             ctx, base, reader, names, extract=verbs[0] == "x", flags=flags, strip=strip
         )
-    except (tarfile.TarError, ValueError):
+    except tarfile.TarError, ValueError:
         ctx.err("tar: This does not look like a tar archive\n")
         return 2
 

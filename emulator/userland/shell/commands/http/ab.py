@@ -209,7 +209,7 @@ async def _work(ctx: ShellContext, run: _Run, *, shows: bool) -> None:
             try:
                 async with asyncio.timeout(run.timeout_s):
                     exchange = await _request(ctx, run, exchange)
-            except (EmptyReplyError, BadReplyError, ShortBodyError):
+            except EmptyReplyError, BadReplyError, ShortBodyError:
                 run.failed["Receive"] += 1
                 exchange = None
                 run.times.append(_Times(0, 0, 0))

@@ -246,7 +246,7 @@ def _tls(ctx: ShellContext, options: Options, transfer: Transfer) -> ssl.SSLCont
     elif options.cacert:
         try:
             context.load_verify_locations(cadata=ctx.files.read(ctx.path(options.cacert)).decode())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise CurlError(
                 77, f"error setting certificate verify locations:  CAfile: {options.cacert}"
             ) from None

@@ -118,7 +118,7 @@ async def _request(ctx: ShellContext, wanted: _Wanted, address: str, number: int
     except TimeoutError:
         ctx.err("timeout while receiving reply-headers from host\n\n")
         return None
-    except (EmptyReplyError, BadReplyError):
+    except EmptyReplyError, BadReplyError:
         ctx.err("error receiving reply-headers from host\n\n")
         return None
     except OSError as error:

@@ -66,7 +66,7 @@ class PipedCommand:
 
     async def run(
         self, command: list[str], *, stdin: Iterable[bytes] | None = None, stderr: ByteSink | None
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield a command's output; raises ApiError, NoStreamError and the errors of ``stdin``."""
         flags = {"stdout": True, "stderr": stderr is not None, "stdin": stdin is not None}
         socket = await _connect(self._kube, self._path, command, self._container, flags)

@@ -153,7 +153,7 @@ async def _read(reader: asyncio.StreamReader, size: int) -> bytes:
     try:
         async with asyncio.timeout(STEP_TIMEOUT_S):
             return await reader.readexactly(size)
-    except (asyncio.IncompleteReadError, OSError):
+    except asyncio.IncompleteReadError, OSError:
         raise _TestError("control socket has closed unexpectedly") from None
 
 

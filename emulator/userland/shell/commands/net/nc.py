@@ -381,7 +381,7 @@ async def relay(
             sender = group.create_task(send(), name="nc.send")
             await receive()
             sender.cancel()
-    except* (ConnectionError, TimeoutError):
+    except* ConnectionError, TimeoutError:
         # nc exits if the peer resets the connection, or after the time of -w or -q.
         pass
     finally:

@@ -169,7 +169,7 @@ def parse_filter(
     def matches(seen: Seen) -> bool:
         try:
             return test(seen)
-        except (IndexError, ZeroDivisionError):
+        except IndexError, ZeroDivisionError:
             return False  # BPF rejects the packet, even under "not"
 
     return matches

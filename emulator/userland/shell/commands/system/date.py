@@ -85,7 +85,7 @@ def parse_date(text: str, now: datetime.datetime) -> datetime.datetime:
     """Parse the value of ``-d``; raises OptionError."""
     try:
         return _parse(text, now)
-    except (UsageError, ValueError, OverflowError):
+    except UsageError, ValueError, OverflowError:
         raise OptionError(f"invalid date '{text}'") from None
 
 

@@ -67,7 +67,7 @@ class Upstream:
             )
             try:
                 head = await reader.readuntil(END_OF_HEAD)
-            except (EOFError, asyncio.LimitOverrunError):
+            except EOFError, asyncio.LimitOverrunError:
                 raise ConnectionResetError("no response to the hub's request") from None
             if head != UPGRADED:
                 raise PermissionError(split_message(head)[0].lines[0])
@@ -84,7 +84,7 @@ class Upstream:
                 group.create_task(self._keep_renewing(), name="hub.heartbeats")
                 while True:
                     self._apply(*await read_frame(self._reader, MAX_UPDATE_BYTES))
-        except* (OSError, EOFError):
+        except* OSError, EOFError:
             pass
         finally:
             self._writer.transport.abort()

@@ -32,12 +32,12 @@ async def add(call: Call) -> int:
     return a + b
 
 
-async def count(call: Call) -> AsyncGenerator[object, None]:
+async def count(call: Call) -> AsyncGenerator[object]:
     for number in range(call.param("to", int)):
         yield number
 
 
-async def echo(call: Call) -> AsyncGenerator[object, None]:
+async def echo(call: Call) -> AsyncGenerator[object]:
     while (item := await call.feed.get()) is not None:
         yield item
 
@@ -48,7 +48,7 @@ class Endless:
     def __init__(self) -> None:
         self.closed = asyncio.Event()
 
-    async def run(self, call: Call) -> AsyncGenerator[object, None]:
+    async def run(self, call: Call) -> AsyncGenerator[object]:
         try:
             while True:
                 yield b"x"
@@ -137,7 +137,7 @@ async def test_oversized_messages_fail_only_their_call(tmp_path: Path) -> None:
     async def much(call: Call) -> bytes:
         return bytes(call.param("size", int))
 
-    async def pieces(call: Call) -> AsyncGenerator[object, None]:
+    async def pieces(call: Call) -> AsyncGenerator[object]:
         yield b"short"
         yield bytes(MAX_FRAME_BYTES)
 
@@ -186,7 +186,7 @@ async def test_a_missing_process_is_reported_clearly(tmp_path: Path) -> None:
 async def test_unread_input_closes_the_connection_instead_of_being_lost(
     tmp_path: Path,
 ) -> None:
-    async def ignore_input(call: Call) -> AsyncGenerator[object, None]:
+    async def ignore_input(call: Call) -> AsyncGenerator[object]:
         yield "ready"
         await asyncio.Event().wait()
 

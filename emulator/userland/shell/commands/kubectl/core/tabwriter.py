@@ -84,5 +84,6 @@ class Columns:
             for number, cell in enumerate(row[:-1]):
                 self._widths[number] = max(self._widths[number], len(cell) + self._padding)
         return "".join(
-            "".join(map(str.ljust, row[:-1], self._widths)) + row[-1] + "\n" for row in rows
+            "".join(map(str.ljust, row[:-1], self._widths, strict=False)) + row[-1] + "\n"
+            for row in rows
         )
