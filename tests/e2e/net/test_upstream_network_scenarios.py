@@ -31,6 +31,20 @@ metadata: {{name: {name}}}
 spec: {{type: {type}, selector: {{app: {name}}}, ports: {ports}}}
 ---
 """
+# nettest finds its peers in the Endpoints of its Service.
+NETTEST_ROLE = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: nettest}
+rules: [{apiGroups: [""], resources: [endpoints], resourceNames: [nettest], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: nettest}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: nettest}
+subjects: [{kind: ServiceAccount, name: default, namespace: default}]
+---
+"""
 HTTP_AND_UDP = (
     "[{name: http, port: 80, targetPort: 8083}, "
     "{name: udp, port: 90, protocol: UDP, targetPort: 8081}]"
@@ -56,6 +70,7 @@ def cluster(home: Path) -> Iterator[Podwire]:
             for at, node in enumerate(NODES)
         )
         manifests = (
+            NETTEST_ROLE,
             *servers,
             agnhost("client", "client", "netexec", node="node-0"),
             agnhost("account", "account", "inclusterclient", "--poll-interval=1"),
