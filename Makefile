@@ -1,4 +1,4 @@
-# Two commands on a fresh machine with Python 3.11+ and make: `make demo` and `make test`.
+# Two commands on a fresh machine with Python 3.15+ and make: `make demo` and `make test`.
 PYTHON ?= python3
 VENV ?= .venv
 BIN := $(VENV)/bin
@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help affected record-runs search-examples source-rules \
   setup demo test test-all test-rest test-compose test-compiled test-lowest test-macos test-chart thorough unit \
-  test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks all-gate \
+  test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks \
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
   soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
@@ -28,8 +28,8 @@ setup: $(VENV)/.installed ## Create the virtual environment, with the locked dep
 
 # An environment that has only the installers.
 $(VENV)/.created: $(DEV_LOCK)
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-	  { echo "podwire needs Python 3.11 or newer; set PYTHON=..." >&2; exit 2; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || \
+	  { echo "podwire needs Python 3.15 or newer; set PYTHON=..." >&2; exit 2; }
 	@# A zip archive turns these links into text files and an sdist omits them; mypy needs them.
 	@for name in emulator agents etcd; do \
 	  [ -d podwire/$$name ] || ln -sf ../$$name podwire/$$name || exit; done
@@ -91,8 +91,6 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 GATE_UNIT = tests/unit tests/property
 # Half of their elapsed time.  That is less than half of the CPU time, because these also wait.
 GATE_UNIT_FIRST = tests/unit/agents tests/unit/emulator/kube tests/unit/emulator/userland tests/unit/emulator/net
-# The simulations repeat these, because CI runs them with another version of Python.
-BOTH_TIERS = tests/unit/completeness/test_python_versions.py
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released manual.
 GATE_CLUSTERS = \
@@ -136,13 +134,8 @@ $(VENV)/host-programs: Makefile | setup
 	@rm -rf $@ && mkdir $@
 	@for name in $(HOST_PROGRAMS); do ln -s "$$(command -v $$name)" $@/$$name || exit; done
 
-# The gate may use another environment, and thus another Python.
-GATE_VENV = $(VENV)
 test-all: setup ## Run the static checks and all tests (needs root and .ci/install-peers)
-	@$(SUMMARIZED) $(STEPS) --jobs 1 all-gate test-rest
-
-all-gate:
-	@$(STEPS) check VENV=$(GATE_VENV)
+	@$(SUMMARIZED) $(STEPS) --jobs 1 check test-rest
 
 # One tier at a time, so that tests with real timers do not compete with simulations.
 test-rest: setup ## Run the four tiers that the gate leaves out
@@ -159,7 +152,7 @@ test-serial: setup ## Run the tests that measure time, while nothing else runs
 
 # The largest simulations compute for minutes, so they need a longer timeout.
 test-simulations: setup ## Run the tests in virtual time
-	PYTEST_TIMEOUT=900 $(SUMMARIZED) $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS) $(BOTH_TIERS)
+	PYTEST_TIMEOUT=900 $(SUMMARIZED) $(REST_PYTEST) $(call workers,$(CPUS)) $(SIMULATIONS)
 
 test-peers: setup ## Test with real programs, the real control plane, Compose and the lowest dependencies
 	@$(SUMMARIZED) $(CONCURRENT_STEPS) peers-interop peers-upstream peers-builds
@@ -187,7 +180,7 @@ test-compose: setup ## Test compose.yaml on a Docker engine
 	PATH="$(abspath $(BIN)):$$PATH" $(TIMED) tests/compose/run --quiet \
 	  --hypothesis-profile $(HYPOTHESIS_PROFILE) $(PYTEST_ARGS)
 
-test-lowest: setup ## Test with the oldest Python and the lowest versions of the dependencies
+test-lowest: setup ## Test with the lowest versions of the dependencies
 	PATH="$(abspath $(BIN)):$$PATH" HYPOTHESIS_PROFILE=$(HYPOTHESIS_PROFILE) $(TIMED) tests/lowest/run
 
 test-newest: setup ## Test with the newest allowed versions of the dependencies
@@ -223,7 +216,7 @@ affected: setup ## Run the fast tests of a change, and list the slower ones [BAS
 	@$(BIN)/python -m tools.suite.affected --slow="$(SLOW)" -- "$(BASE)" \
 	  $(PYTEST) $(call workers,$(JOBS))
 
-record-runs: setup ## Record the packets' digests that every version of Python must reproduce
+record-runs: setup ## Record the packets' digests that a seed must reproduce
 	$(BIN)/python -m tests.support.recorded_runs
 
 # Branch coverage of the pure cores and the network stack, by the tests that run in one process.

@@ -20,7 +20,7 @@ jobs:
   quick:
     runs-on: ubuntu-24.04
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --init
     timeout-minutes: 15
     strategy:
@@ -41,7 +41,7 @@ jobs:
     runs-on: ubuntu-24.04
     # .ci/install-peers installs Debian 12's packages as peers.  Their tests need network namespaces.
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init
     timeout-minutes: 90
     strategy:
@@ -61,6 +61,9 @@ jobs:
           fetch-depth: 0 # the upgrade tests run earlier releases
       - name: Trust the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -77,7 +80,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: make test-newest
 
   # The locked google-re2 has no wheels for older versions of macOS.
@@ -88,7 +91,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - name: Install as a user does, run the demo and verify the lessons
         working-directory: ${{ runner.temp }}
         run: |

@@ -27,11 +27,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       # The export runs Pyodide under Node.js to compile the bytecode that the page loads.
       - uses: actions/setup-node@v7
         with:
-          node-version: "24"
+          node-version: "26"
       - id: pages
         name: Look up the site's URL
         env:

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - name: Build
         run: |
           python -m pip install --require-hashes -r locks/requirements-build.lock
@@ -61,7 +61,7 @@ jobs:
     steps:
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - uses: actions/download-artifact@v8
         with:
           name: dist-pure
@@ -88,7 +88,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: make test-newest
 
   attach:

@@ -9,6 +9,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "3.12", cache: pip}
+        with: {python-version: "3.15", cache: pip}
       - run: pip install wheels/podwire-*.whl pytest pytest-asyncio -r requirements.txt
       - run: pytest --podwire-logs

@@ -15,7 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
-        with: {python-version: "3.12", cache: pip}
+        with: {python-version: "3.15", cache: pip}
       - run: pip install wheels/podwire-*.whl pytest -r requirements.txt
       - name: Install the servers that the tests run as pods
         run: sudo apt-get update && sudo apt-get install -y postgresql redis-server

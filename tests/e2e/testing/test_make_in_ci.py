@@ -23,9 +23,9 @@ RECORDER: Final = """#!/bin/sh
 echo "${0##*/}" $1 >>ran
 [ "${1:-none}" != "$FAILING" ]
 """
-RECORDED: Final = (".ci/install-peers", "bin/make", "bin/micromamba", ".venv-newest/bin/podwire")
+RECORDED: Final = (".ci/install-peers", "bin/make", ".venv/bin/podwire")
 FIRST_STAGES: Final = ["make demo", "make static-checks", "make test"]
-PREPARATION: Final = ["install-peers", "micromamba create", "make setup"]
+PREPARATION: Final = ["install-peers", "make setup"]
 
 
 def run_ci(directory: Path, *stages: str, failing: str = "") -> tuple[int, str, list[str]]:

@@ -74,7 +74,7 @@ def make(
     write_project(directory, tests)
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
     settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "STATIC_CHECKS=setup", "PEER_BUILDS=setup"]
-    settings += [f"GATE_UNIT_FIRST={GATE_FILES[0]}", f"BOTH_TIERS={GATE_FILES[0]}"]
+    settings += [f"GATE_UNIT_FIRST={GATE_FILES[0]}"]
     env = {name: value for name, value in os.environ.items() if not name.startswith(OF_OUTER_MAKE)}
     env |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     done = subprocess.run(
@@ -95,13 +95,13 @@ def test_every_test_runs_once_and_one_tier_at_a_time(tmp_path: Path) -> None:
     for files, test in [
         (GATE_FILES, "concurrent"),
         (ALL_FILES, "serial"),
-        ((SIMULATION, GATE_FILES[0]), "concurrent"),
+        ((SIMULATION,), "concurrent"),
         (PEER_FILES, "concurrent"),
         (PROCESS_FILES, "concurrent"),
     ]:
         assert {next(ran) for _ in files} == {f"{name} {test}" for name in files}
     assert re.search(r"^test-serial +\d+ s +\d+ s +9  ok$", out, re.MULTILINE), out
-    assert out.splitlines()[-1] == "19 passed, 0 failed, 0 skipped"
+    assert out.splitlines()[-1] == "18 passed, 0 failed, 0 skipped"
 
 
 def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
@@ -110,8 +110,7 @@ def test_the_shards_together_run_every_test_once(tmp_path: Path) -> None:
         code, out = make(tmp_path / number, {}, "thorough", f"SHARD={number}/2")
         assert code == 0, out
         shares += (tmp_path / number / "ran").read_text().splitlines()
-    # One file belongs to both the gate and the simulations.
-    assert len(shares) - 1 == len(set(shares)) == 2 * len(ALL_FILES)
+    assert len(shares) == len(set(shares)) == 2 * len(ALL_FILES)
 
 
 def test_an_invalid_shard_runs_nothing(tmp_path: Path) -> None:
