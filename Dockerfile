@@ -3,7 +3,7 @@
 #   docker build -t podwire .
 #   docker build -t podwire-tests --target tests .    # the same with pytest
 #
-# BASE may be any image with Python 3.11 or newer, the venv module and glibc 2.28 or newer.  Alpine
+# BASE may be any image with Python 3.15 or newer, the venv module and glibc 2.28 or newer.  Alpine
 # does not work, because google-re2 has no wheel for musl.
 #
 # The packet path is compiled to C.  If BASE has no C compiler, the build stage installs one with
@@ -13,7 +13,7 @@
 # To use a private package index, pass pip's variables: --build-arg PIP_INDEX_URL=https://...,
 # PIP_EXTRA_INDEX_URL, PIP_TRUSTED_HOST.  To trust a private CA, save its PEM certificate as
 # NAME.crt next to this file.  Neither is stored in the final image.
-ARG BASE=python:3.13-slim
+ARG BASE=python:3.15-slim
 
 FROM ${BASE} AS build
 WORKDIR /opt/podwire

@@ -28,4 +28,4 @@ conda kubernetes-server kubelet kubernetes-server=1.34
 conda kubernetes-services coredns coredns etcd
 conda clients/kubectl-1.34 kubectl kubernetes-client=1.34
 conda clients/helm-4 helm kubernetes-helm=4
-conda python python3 python=3.13
+conda python-3.15 python3 python=3.15
