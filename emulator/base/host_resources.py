@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 def usable_cpus(root: Path = Path("/")) -> float:
     """Return the least of the CPUs in the affinity mask and the quotas of the cgroups."""
-    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    cpus = os.process_cpu_count()
     return min([cpus or 1, *_cpu_quotas(root)])
 
 

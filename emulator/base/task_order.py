@@ -1,16 +1,14 @@
-"""Makes a simulated cluster's tasks run in the same order in every version of Python.
+"""Fixes the order of a simulated cluster's tasks, on which seeds, replay files and sessions depend.
 
 Any difference in the order of two requests changes the random numbers after it, such as the name of
-a pod or the packets that a link loses.  The versions differ in these places:
+a pod or the packets that a link loses.  This portable order differs from Python's in two places:
 
-- Since 3.12, aiohttp starts its tasks eagerly.  In the portable order, it never does.
-- Before 3.12, ``asyncio.wait_for`` runs its argument in a task of its own.  The cluster's code
-  calls this module's ``wait_for``, which in the portable order never does.
-- Since 3.12, ``asyncio.gather`` returns immediately if all of its tasks have finished.  Where they
-  may have, the cluster's code calls ``join``, which in the portable order lets other tasks run.
+- aiohttp never starts its tasks eagerly.
+- ``asyncio.gather`` returns immediately if all of its tasks have finished.  Where they may have,
+  the cluster's code calls ``join``, which lets other tasks run.
 
 The running loop decides which code gets the portable order.  All other code, and every other kind
-of loop, keeps the behavior of its Python.
+of loop, keeps Python's.
 """
 
 from __future__ import annotations
@@ -23,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     import selectors
-    from collections.abc import Awaitable
 
 
 # These compare ``sys.version_info`` whenever they start a task; aiohttp has no setting for it.
@@ -32,31 +29,22 @@ _LAST_WITHOUT_EAGER_TASKS: Final = (3, 11, 0)
 
 
 class PortableOrderLoop(asyncio.SelectorEventLoop):
-    """A loop whose order of tasks does not depend on the version of Python."""
+    """A loop that runs its tasks in the portable order."""
 
     def __init__(self, selector: selectors.BaseSelector) -> None:
         super().__init__(selector)
-        if sys.version_info >= (3, 12):
-            _adapt_aiohttp()
+        _adapt_aiohttp()
 
     def uses_portable_order(self) -> bool:
         """Return whether the calling code gets the portable order."""
         return True
 
 
-async def wait_for[T](awaitable: Awaitable[T], timeout: float | None) -> T:
-    """Like ``asyncio.wait_for``, for code that may run in a simulated cluster."""
-    if not _is_portable():
-        return await asyncio.tasks.wait_for(awaitable, timeout)
-    async with asyncio.timeout(timeout):
-        return await awaitable
-
-
 async def join(*tasks: asyncio.Future[Any]) -> None:
     """Wait until the tasks have finished, and discard their results and exceptions."""
     finished = asyncio.gather(*tasks, return_exceptions=True)
     if tasks and finished.done() and _is_portable():
-        # Python 3.11 takes one iteration for the tasks' callbacks, and one to wake the caller.
+        # As for unfinished tasks: one iteration for their callbacks, and one to wake the caller.
         await asyncio.sleep(0)
         await asyncio.sleep(0)
     await finished

@@ -26,7 +26,7 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
 def shielded[T](work: Awaitable[T]) -> asyncio.Future[T]:
     """Return a future for the result of ``work``, which continues if that future is cancelled.
 
-    Since Python 3.14, ``asyncio.shield`` logs a later exception even if another waiter handles it.
+    ``asyncio.shield`` logs a later exception even if another waiter handles it.
     """
     shared = asyncio.ensure_future(work)
     if shared.done():

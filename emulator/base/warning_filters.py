@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 IGNORED: Final = (DeprecationWarning, PendingDeprecationWarning, ImportWarning, ResourceWarning)
 # Whether the running code is the cluster's.  Tasks and callbacks inherit it.
 IN_CLUSTER: Final = ContextVar("in_cluster", default=False)
-# With this option of Python 3.14, ``catch_warnings`` gives its context a separate list of filters.
-_IS_CONTEXT_AWARE: Final = bool(getattr(sys.flags, "context_aware_warnings", False))
+# With this option of Python, ``catch_warnings`` gives its context a separate list of filters.
+_IS_CONTEXT_AWARE: Final = bool(sys.flags.context_aware_warnings)
 
 # Podwire's own suite turns this off, so that a warning in the cluster fails its tests.
 is_isolated = True

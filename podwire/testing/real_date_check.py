@@ -1,6 +1,6 @@
 """Raises when the user's code would get the real date from ``date.today()`` in virtual time.
 
-Since Python 3.15, that method reads the system's clock instead of calling ``time.time``.
+That method reads the system's clock instead of calling ``time.time``.
 ``sys.monitoring`` finds its callers.  It reports every other function and call only once for each
 process, so they keep their speed.
 """
@@ -13,7 +13,7 @@ import sys
 import time
 from datetime import date
 from types import BuiltinFunctionType, CodeType
-from typing import Any, Final
+from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.instances.errors import is_users
@@ -30,11 +30,7 @@ MESSAGE: Final = (
 @functools.cache
 def watch_date_today() -> None:
     """Watch the calls in the user's code until the process exits."""
-    if sys.version_info >= (3, 15):
-        _monitor(sys.monitoring)
-
-
-def _monitor(monitoring: Any) -> None:
+    monitoring = sys.monitoring
     if monitoring.get_tool(TOOL_ID) is not None:
         return
 

@@ -196,10 +196,7 @@ def _noted(method: Callable[..., Call], text: str, owner_of: Callable[[Any], obj
         return call
 
     # ``unittest.mock`` replaces only a coroutine function with an ``AsyncMock``.
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(noted)
-    vars(noted)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return noted
+    return inspect.markcoroutinefunction(noted)
 
 
 @contextlib.asynccontextmanager

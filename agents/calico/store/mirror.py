@@ -127,7 +127,7 @@ class Mirror:
         """Run all watches until one of them fails, and raise its error.
 
         A TaskGroup does not suit a caller that retries: it hides a cancellation if a watch fails
-        concurrently, and before Python 3.13 a failure leaves the caller marked as cancelled.
+        concurrently.
         """
         watches = [
             asyncio.create_task(self._follow(prefixes, start), name=f"calico.watch{prefixes[0]}")

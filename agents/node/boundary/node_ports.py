@@ -238,7 +238,6 @@ class _UdpPort(asyncio.DatagramProtocol):
         self._dials: set[asyncio.Task[None]] = set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # Not checked by isinstance: Python 3.11's datagram transport isn't a subclass.
         self._transport = cast("asyncio.DatagramTransport", transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:

@@ -6,7 +6,7 @@ Apart from ``host``, only this package may use ``ctypes``.  The memory optimizat
 
 On tested versions, and unless ``PODWIRE_CPYTHON_TUNING=off``, the zygote interns strings before its
 imports.  For clusters of more than 5 nodes, it also copies the code that nodes execute into one
-contiguous region and, on Python 3.12 and later, makes all objects immortal.
+contiguous region and makes all objects immortal.
 
 In virtual time, ``collector.py`` raises the garbage collector's thresholds while a large cluster
 runs, and suspends collections while a cluster starts.

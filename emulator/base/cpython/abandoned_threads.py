@@ -3,8 +3,8 @@
 At its exit, Python joins the threads of all thread pools, and all others that are not daemons.  A
 running thread cannot become a daemon, so it is marked as finished just before that.
 
-Python 3.15 also repeats its shutdown while any thread exists that did not start as a daemon.
-There, threads start as daemons for the interpreter only, and this module joins those that are not
+Python also repeats its shutdown while any thread exists that did not start as a daemon.  Threads
+therefore start as daemons for the interpreter only, and this module joins those that are not
 abandoned.
 """
 
@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import sys
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Final
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
 _ABANDONED: Final[weakref.WeakSet[threading.Thread]] = weakref.WeakSet()
-_NEEDS_DAEMONS: Final = sys.version_info >= (3, 15)
 
 
 class _DaemonAtStart:
@@ -41,7 +39,7 @@ class _DaemonAtStart:
 
 def make_abandonable(thread: Any) -> None:
     """Prepare a thread for ``abandon_at_exit``; call this immediately before it starts."""
-    if _NEEDS_DAEMONS and not isinstance(thread.daemon, _DaemonAtStart) and not thread.daemon:
+    if not isinstance(thread.daemon, _DaemonAtStart) and not thread.daemon:
         # The interpreter is exiting, the thread has started, or its class has a read-only flag.
         with contextlib.suppress(RuntimeError, AttributeError):
             _register()
@@ -70,14 +68,11 @@ def _register() -> None:
 
 
 def _mark_all_finished() -> None:
-    if not (_ABANDONED or _NEEDS_DAEMONS):
-        return
     for thread in list(_ABANDONED):
         if thread.is_alive():
-            _mark_finished(thread)
-    if sys.version_info >= (3, 13):
-        # This step keeps joining a thread until it has really ended.
-        threading._thread_shutdown = _join_other_threads
+            thread._os_thread_handle._set_done()  # type: ignore[attr-defined]
+    # This step keeps joining a thread until it has really ended.
+    threading._thread_shutdown = _join_other_threads  # type: ignore[attr-defined]
 
 
 def _join_other_threads() -> None:
@@ -87,13 +82,3 @@ def _join_other_threads() -> None:
 
 def _delays_exit(thread: threading.Thread) -> bool:
     return thread.is_alive() and not thread.daemon and thread is not threading.current_thread()
-
-
-def _mark_finished(thread: Any) -> None:
-    if sys.version_info >= (3, 14):
-        thread._os_thread_handle._set_done()
-    elif sys.version_info >= (3, 13):
-        thread._handle._set_done()
-    else:
-        with contextlib.suppress(RuntimeError, AttributeError):  # it has just finished
-            thread._tstate_lock.release()

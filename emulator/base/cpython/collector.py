@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 # The first value counts new objects that were not freed; the others count collections.
 Thresholds = tuple[int, int, int]
 
-# Of Python 3.11 and 3.12, of later versions, and of those with an incremental collector.
-DEFAULTS: Final = ((700, 10, 10), (2000, 10, 10), (2000, 10, 0))
+# Python's thresholds.
+DEFAULT: Final = (2000, 10, 10)
 # Young cycles are freed after about 4 MB of new objects, and old ones after about 200 MB.
 RUNNING: Final = (20_000, 10, 3)
 # The smallest cluster that gets these thresholds.
@@ -51,7 +51,6 @@ class Collector:
     def __init__(self) -> None:
         self._lock = threading.RLock()  # a finalizer may close a loop
         self._requests: list[Thresholds] = []
-        self._default: Thresholds = DEFAULTS[0]
         # What this object has set, or None if the thresholds are Python's or the user's.
         self._applied: Thresholds | None = None
         self._has_unscanned_objects = False
@@ -106,13 +105,12 @@ class Collector:
         if current != self._applied:
             if self._applied is not None and current[1:] == self._applied[1:]:
                 # The user has set only the first threshold.
-                gc.set_threshold(current[0], *self._default[1:])
+                gc.set_threshold(current[0], *DEFAULT[1:])
             self._applied = None
-            if current not in DEFAULTS or not gc.isenabled() or not is_enabled():
+            if current != DEFAULT or not gc.isenabled() or not is_enabled():
                 return
-            self._default = current
         self._applied = max(self._requests, default=None)
-        gc.set_threshold(*(self._applied or self._default))
+        gc.set_threshold(*(self._applied or DEFAULT))
 
 
 def _move_to_oldest_generation() -> bool:

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 def loop_kept_across_fork(loop: asyncio.AbstractEventLoop) -> Generator[None]:
     """Restore asyncio's state after a block that forks.
 
-    In a child, asyncio forgets the running loop, and since Python 3.14 also the current task and
-    the list of all tasks.  A task can be added to that list again only if it was removed before.
+    In a child, asyncio forgets the running loop, the current task and the list of all tasks.  A
+    task can be added to that list again only if it was removed before.
     """
     current, tasks = asyncio.current_task(loop), asyncio.all_tasks(loop)
     for task in tasks:

@@ -1,7 +1,7 @@
 """Makes the zygote's objects immortal (PEP 683), which halves the pages that a node copies.
 
 Python writes an object's reference count whenever it uses the object, so a forked node copies each
-page that it reads.  Immortal objects are neither counted nor freed.  They need Python 3.12.
+page that it reads.  Immortal objects are neither counted nor freed.
 """
 
 from __future__ import annotations
@@ -16,14 +16,9 @@ from podwire.emulator.base.cpython.tuning import is_enabled
 # An immortal object reports a billion references or more; no other has a tenth of that.
 MOST_REFERENCES: Final = 1 << 27
 # The reference count that marks an immortal object, in its first 32 bits: see CPython's refcount.h.
-_IMMORTAL_COUNT: Final = 3 << 30 if sys.version_info >= (3, 14) else 0xFFFF_FFFF
-# Since Python 3.14, the next 32 bits have a flag too, which the interpreter's stack relies on.
-_IMMORTAL_FLAG: Final = 1 << 16 if sys.version_info >= (3, 14) else 0
-
-
-def has_immortals() -> bool:
-    """Report whether ``make_all_immortal`` has an effect."""
-    return sys.version_info >= (3, 12) and is_enabled()
+_IMMORTAL_COUNT: Final = 3 << 30
+# The next 32 bits have a flag too, which the interpreter's stack relies on.
+_IMMORTAL_FLAG: Final = 1 << 16
 
 
 def make_all_immortal() -> int:
@@ -31,7 +26,7 @@ def make_all_immortal() -> int:
 
     Objects that the collector has frozen are found only through others.
     """
-    if not has_immortals():
+    if not is_enabled():
         return 0
     try:
         import ctypes
@@ -45,9 +40,7 @@ def make_all_immortal() -> int:
     while mortal := {id(each): each for each in found if references(each) < MOST_REFERENCES}:
         for address in mortal:
             words[address // 4 - 1] = _IMMORTAL_COUNT
-        if _IMMORTAL_FLAG:
-            for address in mortal:
-                words[address // 4] |= _IMMORTAL_FLAG
+            words[address // 4] |= _IMMORTAL_FLAG
         made += len(mortal)
         found = gc.get_referents(*mortal.values())
         for each in mortal.values():

@@ -108,9 +108,5 @@ def use_default_tls_buffers() -> None:
 
 def clear_type_cache() -> None:
     """Empty the attribute cache before a fork: evicting an entry would write to a shared page."""
-    if not is_enabled():
-        return
-    if sys.version_info >= (3, 13):
+    if is_enabled():
         sys._clear_internal_caches()
-    else:
-        sys._clear_type_cache()

@@ -11,7 +11,7 @@ from podwire.emulator.base.errors import UsageError
 VARIABLE: Final = "PODWIRE_CPYTHON_TUNING"
 # Before adding a version, run tests/e2e/cluster/test_immortal.py and test_second_start.py with it,
 # and the tests of testing/patches: tests/e2e/testing/test_served_*.py and tests/sim/testing.
-TESTED_VERSIONS: Final = ((3, 11), (3, 12), (3, 13), (3, 14), (3, 15))
+TESTED_VERSIONS: Final = ((3, 15),)
 _ON: Final = ("on", "")
 
 

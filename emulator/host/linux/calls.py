@@ -1,5 +1,6 @@
-"""ctypes wrappers for system calls missing in Python 3.11 or in builds such as conda's.
+"""ctypes wrappers for system calls, whose errors name the call or the file that failed.
 
+``os`` lacks most of them, and builds such as conda's also lack ``pidfd_open`` and ``memfd_create``.
 This module and the runner's other imports use only the standard library, for a fast start.
 """
 
@@ -57,7 +58,7 @@ _SYS_PIDFD_OPEN: Final = 434
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
-# Since Python 3.14, defining a structure imports a module, which a container's root does not have.
+# Defining a structure imports a module, which a container's root does not have.
 class _SockFprog(ctypes.Structure):
     _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
 

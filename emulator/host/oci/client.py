@@ -148,7 +148,7 @@ class _Download:
 
 def _tls(endpoint: Endpoint) -> ssl.SSLContext:
     context = ssl.create_default_context()
-    # Go accepts the certificates that 'openssl req -x509' creates; Python 3.13's default does not.
+    # Go accepts the certificates that 'openssl req -x509' creates; Python's default does not.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if not endpoint.verify:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

@@ -16,7 +16,6 @@ import shutil
 import stat
 import tarfile
 import zlib
-from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.emulator.base.files.removal import remove
@@ -90,8 +89,8 @@ def decompressor(start: bytes, source: IO[bytes]) -> IO[bytes]:
         return source
     if (zstd := _zstd()) is None:
         raise ImageError(
-            "it is compressed with zstd, which requires Python 3.14 or later; on older versions, "
-            "install backports.zstd in podwire's environment"
+            "it is compressed with zstd, but this Python was built without compression.zstd; "
+            "use a build that has it, or compress the image with gzip"
         )
     return cast("IO[bytes]", zstd.ZstdFile(source))
 
@@ -103,10 +102,11 @@ def damage_errors() -> tuple[type[Exception], ...]:
 
 
 def _zstd() -> ModuleType | None:
-    for module in ("compression.zstd", "backports.zstd"):
-        with contextlib.suppress(ImportError):
-            return import_module(module)
-    return None
+    try:
+        from compression import zstd
+    except ImportError:  # built without libzstd
+        return None
+    return zstd
 
 
 class _Attributes(NamedTuple):

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -363,7 +362,7 @@ class _Protocol(_StoppableProtocol):
 
 
 def _counted(handler: Handler) -> Handler:
-    """Account the handler's CPU time: from Python 3.12, aiohttp bypasses the task factory."""
+    """Account the handler's CPU time, because aiohttp bypasses the task factory."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         return await handler(request)
@@ -376,7 +375,7 @@ class PodServer(web.Server):
     """The protocol factory of an HTTP server in a pod."""
 
     def __init__(self, handler: Handler, error_page: ErrorPage) -> None:
-        super().__init__(handler if sys.version_info < (3, 12) else _counted(handler))
+        super().__init__(_counted(handler))
         self._error_page = error_page
         # The limit of the request line and of each header, for new connections.
         self.max_line_bytes = MAX_LINE_BYTES

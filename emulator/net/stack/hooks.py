@@ -19,7 +19,7 @@ class Hook(enum.IntEnum):
     POSTROUTING = 4
 
 
-# For the path of every packet: Python 3.11 reads an enum's attributes slowly.
+# For the path of every packet: a constant is faster to read than an enum's attribute.
 PREROUTING: Final = Hook.PREROUTING
 INPUT: Final = Hook.INPUT
 FORWARD: Final = Hook.FORWARD

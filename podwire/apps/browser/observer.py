@@ -69,7 +69,7 @@ class ObserverLoop(SimLoop):
 def without_running_loop() -> Generator[None]:
     """Hide the running loop, so that another one can run; Pyodide's always counts as running.
 
-    Its current task is hidden too, because since Python 3.14 a thread has only one.
+    Its current task is hidden too, because a thread has only one.
     """
     outer = asyncio._get_running_loop()
     task = None if outer is None else asyncio.current_task(outer)

@@ -12,7 +12,6 @@ import aiohttp
 from podwire.apps.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
 from podwire.apps.learn.persistence import Persistence
 from podwire.apps.learn.probes import Probes
-from podwire.emulator.base import task_order
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.testing.objects import Objects
@@ -126,7 +125,7 @@ class Exercise:
     async def inventory(self) -> dict[str, str]:
         """Return each object's kind and name by its UID; nothing if the request fails."""
         with contextlib.suppress(*_FAILURES):
-            done = await task_order.wait_for(self._run(Command("", _INVENTORY)), CHECK_TIMEOUT_S)
+            done = await asyncio.wait_for(self._run(Command("", _INVENTORY)), CHECK_TIMEOUT_S)
             rows = map(str.split, done.stdout.splitlines())
             return {uid: f"{kind} {name}" for kind, name, uid, *_ in rows}
         return {}

@@ -7,7 +7,6 @@ import string
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.apps.learn.lesson import FRESH_NAMESPACE, FreshPod, PodName
-from podwire.emulator.base import task_order
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS, SERVICES
@@ -73,5 +72,5 @@ class Probes:
         objects += [(NAMESPACES, "", name) for name in self._names.values()]
         deletions = (self._api.delete(*each, grace_period_s=0) for each in objects)
         for stage in (self._creations.values(), deletions):
-            bounded = (task_order.wait_for(each, REMOVAL_TIMEOUT_S) for each in stage)
+            bounded = (asyncio.wait_for(each, REMOVAL_TIMEOUT_S) for each in stage)
             await asyncio.gather(*bounded, return_exceptions=True)

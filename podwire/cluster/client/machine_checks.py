@@ -37,7 +37,7 @@ from podwire.emulator.net.wire import vxlan
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-PYTHON: Final = (3, 11)
+PYTHON: Final = (3, 15)
 # What docs/ promise of one machine.
 MOST_NODES: Final = 1000
 FEWEST_NODES: Final = 3

@@ -7,15 +7,15 @@ import resource
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from podwire.emulator.base.cpython.immortal import has_immortals
+from podwire.emulator.base.cpython import tuning
 from podwire.emulator.base.host_resources import free_memory_bytes, process_allowances
 
 # Supervisor, zygote, etcd and control plane.
 SERVERS: Final = 4
 SERVERS_BYTES: Final = 150_000_000
 # What a node takes, and what each other node adds to it; see docs/benchmarks.md.
-NODE_BYTES: Final = 7_500_000 if has_immortals() else 14_700_000
-PEER_BYTES: Final = 2_500 if has_immortals() else 4_400
+NODE_BYTES: Final = 7_500_000 if tuning.is_enabled() else 14_700_000
+PEER_BYTES: Final = 2_500 if tuning.is_enabled() else 4_400
 
 
 class Capacity(NamedTuple):

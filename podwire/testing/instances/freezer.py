@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import sys
 import weakref
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any
@@ -118,19 +117,7 @@ def callbacks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable)
 
 def tasks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> list[Any]:
     """Return the unfinished tasks of ``owner``; in virtual time, in the order of their creation."""
-    if sys.version_info >= (3, 12):
-        found = {
-            task for task in asyncio.all_tasks(loop) if task.get_context().get(variable) is owner
-        }
-    else:
-        # A task's context is only visible on the callback that will resume it.
-        resuming = [each._callback for each in callbacks(loop, variable, owner)]
-        everyone = asyncio.all_tasks(loop)
-        for task in everyone:
-            waiting = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
-            resuming += [each for each, context in waiting if context.get(variable) is owner]
-        resumed = (getattr(each, "__self__", None) for each in resuming)
-        found = everyone & {each for each in resumed if isinstance(each, asyncio.Task)}
+    found = (task for task in asyncio.all_tasks(loop) if task.get_context().get(variable) is owner)
     return sorted(found, key=hash)
 
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import dis
 import functools
 import gc
 import logging
@@ -47,7 +46,6 @@ FRAME_ATTRIBUTES: Final[dict[type, str]] = {
     types.GeneratorType: "gi_frame",
     types.AsyncGeneratorType: "ag_frame",
 }
-_RESUME: Final = dis.opmap["RESUME"]
 _is_users: Final = functools.lru_cache(maxsize=4096)(is_users)
 
 
@@ -121,11 +119,7 @@ class OlderObjects:
 def _is_started_generator(target: Any) -> bool:
     if type(target) is types.GeneratorType:
         return bool(target.gi_suspended)
-    if type(target) is not types.AsyncGeneratorType or target.ag_frame is None:
-        return False
-    # Python 3.11 lacks ``ag_suspended``.  The body of a function begins with this instruction.
-    executed = target.ag_code.co_code[: target.ag_frame.f_lasti : 2]
-    return _RESUME in executed
+    return type(target) is types.AsyncGeneratorType and (target.ag_suspended or target.ag_running)
 
 
 def _users_variables(target: Any) -> list[object] | None:

@@ -20,7 +20,6 @@ from podwire.testing.patches.import_hook import ImportHook
 from podwire.testing.patches.replacements import replace
 from podwire.testing.patches.table import (
     ADDED_IN,
-    ADDED_IN_PYTHON,
     DEFERRED_MODULES,
     HOST_SPECIFIC,
     TARGETS,
@@ -186,8 +185,6 @@ def _reject_missing(target: str) -> None:
     library, reason = TARGETS[target]
     major = str(getattr(sys.modules.get(_package(target)), "__version__", "")).partition(".")[0]
     if target in HOST_SPECIFIC or (major.isdigit() and int(major) < ADDED_IN.get(target, 0)):
-        return
-    if sys.version_info < ADDED_IN_PYTHON.get(target, ()):
         return
     raise UsageError(
         f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "

@@ -230,12 +230,6 @@ ADDED_IN: Final = {
     "kubernetes_asyncio.client.Configuration: get_default": 37,
     "redis.connection.AbstractConnection: connect": 5,
 }
-# The first version of Python that has a target.
-ADDED_IN_PYTHON: Final = {
-    "uuid: _last_timestamp_v6": (3, 14),
-    "uuid: _last_timestamp_v7": (3, 14),
-    "uuid: _last_counter_v7": (3, 14),
-}
 # Importing their packages does not import these, and Podwire does not either.
 DEFERRED_MODULES: Final = ("concurrent.futures.process", "multiprocessing.pool")
 # Only macOS has kqueue, and it lacks the others.

@@ -65,7 +65,7 @@ class Attempt(ForkedRun):
     def run(self) -> Outcome:
         """Return only in the forks."""
         test, plan = self._test, self.plan
-        lines.watch(self._simulation, self._packages)
+        lines.watch(self._packages)
         test.before_test, test.before_first_block = self._begin_test, self._share_setup
         test.follow(plan)
         self._fork_for_each_run()

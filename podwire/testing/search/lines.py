@@ -1,8 +1,6 @@
 """Reports the lines that the code under test runs; only the workers of a search do this.
 
-From Python 3.12 on, ``sys.monitoring`` watches only the functions under test.  Python 3.11 has
-only ``sys.settrace``, which slows all code down, so it is active only in those callbacks of the
-event loop that continue the test or served code.
+``sys.monitoring`` watches only the functions under test, so other code keeps its speed.
 """
 
 from __future__ import annotations
@@ -10,20 +8,17 @@ from __future__ import annotations
 import functools
 import sys
 import threading
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.sim.host import current_host
-from podwire.testing.instances import freezer
 from podwire.testing.instances.errors import is_users
 from podwire.testing.instances.instance import CURRENT
 from podwire.testing.labels import LISTENERS
 
 if TYPE_CHECKING:
-    import contextvars
     from collections.abc import Iterable
-    from types import CodeType, FrameType
+    from types import CodeType
 
-    from podwire.testing.simulation.simulation import Simulation
 
 # The IDs of ``sys.monitoring`` that Python has not assigned to debuggers, coverage tools,
 # profilers and optimizers.
@@ -32,7 +27,7 @@ TOOL_IDS: Final = (4, 3)
 _PACKAGES: Final[list[str]] = []
 
 
-def watch(simulation: Simulation, packages: Iterable[str] = ()) -> None:
+def watch(packages: Iterable[str] = ()) -> None:
     """Pass each line to the ``LISTENERS``, until this process ends.
 
     These are the lines of the user's code, and of the files whose paths begin with ``packages``.
@@ -41,12 +36,8 @@ def watch(simulation: Simulation, packages: Iterable[str] = ()) -> None:
     _is_watched.cache_clear()
     # A coverage tool cannot save what it sees in a fork.
     sys.settrace(None)
-    if sys.version_info >= (3, 12):
-        threading.settrace(None)
-        _monitor(sys.monitoring)
-    else:
-        threading.settrace(_on_call)
-        freezer.observe(simulation.loop, CURRENT, _trace_if_needed)
+    threading.settrace(None)
+    _monitor()
 
 
 @functools.lru_cache(maxsize=4096)
@@ -54,8 +45,9 @@ def _is_watched(filename: str) -> bool:
     return is_users(filename) or filename.startswith(tuple(_PACKAGES))
 
 
-def _monitor(monitoring: Any) -> None:
+def _monitor() -> None:
     """Enable line events for each function of the user's code, when it first runs."""
+    monitoring = sys.monitoring
     free_ids = [tool_id for tool_id in TOOL_IDS if monitoring.get_tool(tool_id) is None]
     tool = free_ids[0]
 
@@ -79,26 +71,3 @@ def _monitor(monitoring: Any) -> None:
 def _on_line(code: CodeType, line: int) -> None:
     for listener in LISTENERS:
         listener((code.co_filename, line))
-
-
-def _trace_if_needed(context: contextvars.Context) -> None:
-    """Turn tracing on or off for the callback of the event loop that runs in a context."""
-    # CURRENT is None in Podwire's work for served code, and unset in the test and on the machines.
-    is_on_machine = context.get(current_host)
-    is_under_test = context.get(CURRENT, not is_on_machine)
-    wanted = _on_call if LISTENERS and is_under_test else None
-    if sys.gettrace() is not wanted:
-        sys.settrace(wanted)
-
-
-def _on_call(frame: FrameType, _event: str, _argument: object) -> Any:
-    """Return the trace function for a new frame, or None to leave it untraced."""
-    if _is_watched(frame.f_code.co_filename):
-        return _on_event
-    return None
-
-
-def _on_event(frame: FrameType, event: str, _argument: object) -> Any:
-    if event == "line":
-        _on_line(frame.f_code, frame.f_lineno)
-    return _on_event

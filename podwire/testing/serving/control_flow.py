@@ -70,7 +70,7 @@ def reused_containers(frame: FrameType) -> set[str]:
     code, uses = frame.f_code, Counter[str]()
     value: object = None
     for each in _instructions(code):
-        # Python 3.13 combines two instructions for local variables.
+        # Python combines two instructions for local variables.
         name = each.argval[-1] if each.opname.count("FAST") > 1 else each.argval
         if each.opname == "LOAD_ATTR":
             value = inspect.getattr_static(value, name, None)

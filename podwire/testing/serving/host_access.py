@@ -127,8 +127,8 @@ class Forwarder:
 
     def _is_server_blocked(self) -> bool:
         """Whether requests wait for the test's code, as opposed to a handler or a debugger."""
-        get_context = getattr(asyncio.current_task(self._test_loop), "get_context", None)
-        if get_context is not None and get_context().get(CURRENT) is not None:
+        task = asyncio.current_task(self._test_loop)
+        if task is not None and task.get_context().get(CURRENT) is not None:
             return False
         frame = sys._current_frames().get(self._test_thread)
         while frame is not None:

@@ -178,7 +178,7 @@ def _stream_protocol(handler: Callable[..., Any]) -> asyncio.Protocol:
             if inspect.isawaitable(result := handler(reader, writer)):
                 await result
         except asyncio.CancelledError:
-            # asyncio before 3.13 reports a cancelled handler as an error.
+            # asyncio would close the connection, which is left to the program's exit.
             if not is_dead() and not is_terminating():
                 raise
         except BaseException as error:

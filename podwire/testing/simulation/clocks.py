@@ -127,7 +127,7 @@ _UUIDS: Final = PatchSet(
 )
 _PATCHES: Final = PatchSet(
     {
-        "time: time": partial(_reader, True, False),  # date.today calls it before Python 3.15
+        "time: time": partial(_reader, True, False),
         "time: time_ns": partial(_reader, True, True),
         "time: monotonic perf_counter": partial(_reader, False, False),
         "time: monotonic_ns perf_counter_ns": partial(_reader, False, True),

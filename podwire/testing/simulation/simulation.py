@@ -207,7 +207,7 @@ def _register_exit_handler() -> None:
 
 
 def _close_all() -> None:
-    """Otherwise Python waits for their threads forever, and 3.11 can crash in their coroutines."""
+    """Otherwise Python waits for their threads forever."""
     for simulation, (process, thread) in reversed(_OPEN.copy().items()):
         is_in_use = thread is not threading.current_thread() and thread.is_alive()
         if process == os.getpid() and not is_in_use and not simulation.loop.is_running():

@@ -70,7 +70,7 @@ def start(setup: Setup) -> Iterator[str]:
 
 
 def large(setup: Setup) -> Iterator[str]:
-    """Start large flannel clusters; with Python 3.11 the largest takes 19 GB of memory."""
+    """Start large flannel clusters; the largest takes 10 GB of memory."""
     bench_starts.warm_up(setup.working, ())
     cpu_times = ("CPU time of etcd", "Of the control plane", "Of the nodes")
     yield header("Nodes", "Start", *cpu_times, "Memory of a node")

@@ -1,14 +1,11 @@
-"""Objects that are made immortal, in each Python that this machine has and that can do it."""
+"""Objects that are made immortal."""
 
 from __future__ import annotations
 
 import subprocess
+import sys
 
-import pytest
-
-from podwire.emulator.base.cpython.tuning import TESTED_VERSIONS
 from tests.support.paths import ROOT
-from tests.support.pythons import python_of
 
 # Prints the pages that a forked process copies when it reads all, before and afterwards.
 PROGRAM = """
@@ -52,12 +49,9 @@ assert new() is None
 """
 
 
-@pytest.mark.parametrize(
-    "version", ["{}.{}".format(*each) for each in TESTED_VERSIONS if each >= (3, 12)]
-)
-def test_a_forked_process_reads_them_without_copying_their_pages(version: str) -> None:
+def test_a_forked_process_reads_them_without_copying_their_pages() -> None:
     done = subprocess.run(
-        [python_of(version), "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=60
+        [sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=60
     )
     assert done.returncode == 0, done.stderr
     before, after = map(int, done.stdout.split())

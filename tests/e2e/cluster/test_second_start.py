@@ -13,7 +13,6 @@ import pytest
 
 import podwire
 from podwire.emulator.base.cpython.code_layout import FEW_NODES
-from podwire.emulator.base.cpython.immortal import has_immortals
 from podwire.emulator.base.files.cache_files import MAX_BYTECODE, keep_bytecode
 from tests.support.harness import Podwire, wait_for
 
@@ -96,7 +95,6 @@ def test_an_idle_node_imports_nothing_to_return_its_memory() -> None:
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
-@pytest.mark.skipif(not has_immortals(), reason="needs Python 3.12")
 def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path, tmp_path: Path) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
     podwire.env["XDG_CACHE_HOME"] = str(tmp_path)

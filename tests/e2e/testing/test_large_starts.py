@@ -19,7 +19,6 @@ class Cluster:
 def collections():
     return sum(generation["collections"] for generation in gc.get_stats())
 
-gc.unfreeze()  # Python 3.12 starts with frozen objects
 exec(sys.argv[1])
 gc.collect()
 COLLECTOR.request(RUNNING)

@@ -202,7 +202,7 @@ async def test_a_served_program_restarts_with_its_node(running: Cluster) -> None
                     break
 
 
-# kr8s does not close the temporary files of its certificates, which Python 3.14 reports.
+# kr8s does not close the temporary files of its certificates, which Python reports.
 @pytest.mark.filterwarnings("ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning")
 async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cluster) -> None:
     # Here, for it takes half a second of every process that collects the tests.

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 pytestmark = [
     pytest.mark.e2e,
-    # kr8s does not close the temporary files of its certificates, which Python 3.14 reports.
+    # kr8s does not close the temporary files of its certificates, which Python reports.
     pytest.mark.filterwarnings(
         "ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning"
     ),

@@ -5,13 +5,11 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import sysconfig
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.pythons import python_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -178,11 +176,9 @@ loop.close()
 
 
 @pytest.mark.parametrize("is_context_aware", [0, 1])
-def test_both_kinds_of_filter_lists_of_python_3_14(is_context_aware: int) -> None:
-    path = os.pathsep.join((str(ROOT), sysconfig.get_path("purelib")))
+def test_both_kinds_of_filter_lists(is_context_aware: int) -> None:
     done = subprocess.run(
-        [python_of("3.14"), "-X", f"context_aware_warnings={is_context_aware}", "-c", CONTEXTS],
-        env=os.environ | {"PYTHONPATH": path},
+        [sys.executable, "-X", f"context_aware_warnings={is_context_aware}", "-c", CONTEXTS],
         capture_output=True,
         text=True,
     )

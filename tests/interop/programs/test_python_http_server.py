@@ -33,8 +33,6 @@ FILES = {
 }
 REQUESTS = (
     "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-    # The image's listings are those of 3.11; later ones have no query in their title.
-    *(["GET /?C=M HTTP/1.0\r\n\r\n"] if sys.version_info < (3, 12) else []),
     "HEAD / HTTP/1.0\r\n\r\n",
     "GET /a.txt HTTP/1.0\r\n\r\n",
     "HEAD /a.txt HTTP/1.0\r\n\r\n",

@@ -9,10 +9,10 @@ import pytest
 
 import podwire
 from podwire.cluster.virtual import cluster
-from podwire.emulator.base.cpython.collector import DEFAULTS, RUNNING, STARTING, Thresholds
+from podwire.emulator.base.cpython.collector import DEFAULT, RUNNING, STARTING, Thresholds
 
 
-@pytest.mark.parametrize(("large_from", "running"), [(1, RUNNING), (2, DEFAULTS[0])])
+@pytest.mark.parametrize(("large_from", "running"), [(1, RUNNING), (2, DEFAULT)])
 def test_thresholds_during_and_after_the_start(
     large_from: int, running: Thresholds, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -25,10 +25,10 @@ def test_thresholds_during_and_after_the_start(
             seen.append(gc.get_threshold())
 
     before = gc.get_threshold()
-    gc.set_threshold(*DEFAULTS[0])
+    gc.set_threshold(*DEFAULT)
     try:
         podwire.run(main, time="virtual")
         seen.append(gc.get_threshold())
     finally:
         gc.set_threshold(*before)
-    assert seen == [STARTING, running, DEFAULTS[0]]
+    assert seen == [STARTING, running, DEFAULT]

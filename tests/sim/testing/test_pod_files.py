@@ -133,7 +133,7 @@ async def check_clearing_variables(cluster: podwire.Cluster) -> None:
         assert dict(os.environ) == of_test
     initial, patched, restored, cleared = found
     assert (patched, restored) == ({"PODWIRE_ONLY": "one"}, initial)
-    if sys.version_info >= (3, 15) and sys.platform == "linux":  # macOS has no clearenv()
+    if sys.platform == "linux":  # macOS has no clearenv()
         assert cleared == initial
         assert "del os.environ[name]" in errors[0]
     else:

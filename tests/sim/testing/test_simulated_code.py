@@ -86,7 +86,7 @@ def current_date() -> date:
 
 
 @pytest.mark.parametrize("read", [current_date, lambda: Invoice().issued])
-def test_date_today_is_virtual_or_raises(
+def test_date_today_raises_in_virtual_time(
     read: Callable[[], date], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def call_a_substitute() -> None:
@@ -99,11 +99,8 @@ def test_date_today_is_virtual_or_raises(
     with mock.patch(f"{__name__}.date"):
         virtual(call_a_substitute)
     for _ in range(2):
-        if sys.version_info >= (3, 15):
-            with pytest.raises(podwire.UsageError, match=r"use datetime\.now\(\)\.date\(\)"):
-                virtual(main)
-        else:
-            assert virtual(main)
+        with pytest.raises(podwire.UsageError, match=r"use datetime\.now\(\)\.date\(\)"):
+            virtual(main)
         read()  # no error in real time
 
 
@@ -120,8 +117,7 @@ def test_randomness_follows_the_seed_except_for_real_keys() -> None:
 
 
 def test_time_based_uuids_repeat_with_the_seed_and_keep_their_state_outside() -> None:
-    # Python 3.14 adds the last two.
-    names = [name for name in ("uuid1", "uuid6", "uuid7") if hasattr(uuid, name)]
+    names = ["uuid1", "uuid6", "uuid7"]
 
     def draw() -> list[uuid.UUID]:
         return [getattr(uuid, name)() for name in names * 2]

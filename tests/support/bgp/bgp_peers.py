@@ -133,7 +133,7 @@ def frr_bgpd() -> Program | None:
 def exabgp() -> Program | None:
     """ExaBGP's Python, to be run with ``-m exabgp``: Debian's, or this one where it can.
 
-    Debian's 4.2 does not run on Python 3.12 and later.
+    Debian's 4.2 does not run on this Python.
     """
     root = peers_folder()
     if root is None:

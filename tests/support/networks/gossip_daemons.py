@@ -28,18 +28,6 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
 
 
-class HostServer:
-    """The methods of ``StackServer`` that daemons use; asyncio adds one only in Python 3.13."""
-
-    def __init__(self, server: asyncio.Server, clients: Iterable[asyncio.StreamWriter]) -> None:
-        self.close, self.serve_forever = server.close, server.serve_forever
-        self._clients = clients
-
-    def close_clients(self) -> None:
-        for writer in self._clients:
-            writer.close()
-
-
 class HostNetwork:
     """The functions of ``StackNetwork`` that daemons use, on the host's real network."""
 
@@ -49,14 +37,8 @@ class HostNetwork:
     async def create_datagram_endpoint(self, factory: Any, local: tuple[str, int]) -> Any:
         return await asyncio.get_running_loop().create_datagram_endpoint(factory, local_addr=local)
 
-    async def start_server(self, serve: Any, host: str, port: int) -> HostServer:
-        clients: list[asyncio.StreamWriter] = []
-
-        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Any:
-            clients.append(writer)
-            return serve(reader, writer)
-
-        return HostServer(await asyncio.start_server(accept, self._host, port), clients)
+    async def start_server(self, serve: Any, host: str, port: int) -> asyncio.Server:
+        return await asyncio.start_server(serve, self._host, port)
 
     open_connection = staticmethod(asyncio.open_connection)
 

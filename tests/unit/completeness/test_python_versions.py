@@ -1,10 +1,9 @@
-"""A seed gives the same run in every version of Python.  Both tiers run this file."""
+"""A seed gives the recorded run, in the portable order of tasks."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import sys
 
 import pytest
 from aiohttp import web
@@ -15,16 +14,14 @@ from podwire.emulator.base import task_order
 from podwire.testing.simulation.simulation import Simulation
 from tests.support import recorded_runs
 
-IS_EAGER = sys.version_info >= (3, 12)
-
 
 @pytest.mark.slow
 @pytest.mark.parametrize("network", NAMES)
 def test_a_seed_gives_the_recorded_packets(network: str) -> None:
     recorded = json.loads(recorded_runs.DIGESTS.read_text())
     assert recorded_runs.digest_of(network) == recorded[network], (
-        "if your change is meant to alter a cluster's traffic, run 'make record-runs'; if only one "
-        "version of Python fails, see emulator/base/task_order.py"
+        "if your change is meant to alter a cluster's traffic, run 'make record-runs'; after an "
+        "upgrade of Python or aiohttp, see emulator/base/task_order.py"
     )
 
 
@@ -50,13 +47,6 @@ async def aiohttp_starts_eagerly() -> bool:
     return is_eager
 
 
-async def wait_for_keeps_the_task() -> bool:
-    async def own_task() -> object:
-        return asyncio.current_task()
-
-    return await task_order.wait_for(own_task(), 1) is asyncio.current_task()
-
-
 async def iterations_of_a_late_join() -> int:
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(asyncio.sleep(0))
@@ -66,19 +56,17 @@ async def iterations_of_a_late_join() -> int:
     return loop.iteration - before
 
 
-def test_the_portable_order_is_the_same_in_every_version() -> None:
+def test_the_portable_order_lets_other_tasks_run_first() -> None:
     with Simulation(0) as simulation:
         assert not simulation.run(aiohttp_starts_eagerly())
-        assert simulation.run(wait_for_keeps_the_task())
         assert simulation.run(iterations_of_a_late_join()) == 2
 
 
 @pytest.mark.slow
-def test_served_code_and_real_time_keep_the_order_of_their_python() -> None:
+def test_served_code_and_real_time_keep_the_order_of_python() -> None:
     async def in_pod() -> bool:
         async with podwire.Cluster(nodes=1, time="virtual") as cluster:
             return await cluster.call(aiohttp_starts_eagerly)
 
-    assert podwire.run(in_pod, time="virtual") == IS_EAGER
-    assert asyncio.run(aiohttp_starts_eagerly()) == IS_EAGER
-    assert asyncio.run(wait_for_keeps_the_task()) == IS_EAGER
+    assert podwire.run(in_pod, time="virtual")
+    assert asyncio.run(aiohttp_starts_eagerly())

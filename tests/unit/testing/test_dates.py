@@ -36,8 +36,6 @@ def now_s() -> float:
     seconds = time.time()
     assert datetime.datetime.now(datetime.UTC).timestamp() == seconds == time.time_ns() // 10**9
     assert time.gmtime()[:6] == time.gmtime(seconds)[:6]
-    if sys.version_info < (3, 15):  # see test_date_today_is_virtual_or_warns
-        assert datetime.date.today() == datetime.date.fromtimestamp(seconds)  # noqa: DTZ011, DTZ012
     return seconds
 
 

@@ -114,7 +114,6 @@ class CoordinateClient:
         time_s = sorted(recent)[len(recent) // 2]
         own = self._move(self.own, other, time_s)
         self._differences.append(time_s - own.raw_distance(other))
-        # ``sum`` rounds differently since Python 3.12, which would change a seed's packets.
         own = own._replace(adjustment=math.fsum(self._differences) / (2 * ADJUSTMENTS))
         self.own = self._draw_to_origin(own)
         if not self.own.is_finite:

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.probing.probes import FULL_SIZE_OFFSET
-from podwire.emulator.base import task_order
 from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -44,7 +43,7 @@ async def connect(ns: NetNs, probe: Probe, timeout_s: float) -> TcpConnection | 
     changed = asyncio.Event()
     connection.notify = changed.set
     try:
-        await task_order.wait_for(changed.wait(), timeout_s)
+        await asyncio.wait_for(changed.wait(), timeout_s)
     except TimeoutError:
         pass
     finally:

@@ -42,8 +42,7 @@ class Input(enum.StrEnum):
     DELETE = "ABORT, RST, or the user timeout"
 
 
-# For the path of every segment: Python 3.11 reads an enum's attribute as slowly as it calls three
-# functions.
+# For the path of every segment: a constant is faster to read than an enum's attribute.
 ESTABLISHED: Final = State.ESTABLISHED
 SYN_SENT: Final = State.SYN_SENT
 SYN_RECEIVED: Final = State.SYN_RECEIVED

@@ -74,7 +74,7 @@ def _open_blob(original: Hook, connection: Any, /, *args: Any, **options: Any) -
 
 def _note_writer(connection: Any, *, has_begun: bool) -> None:
     instance, key = CURRENT.get(), id(connection)
-    is_implicit = getattr(connection, "autocommit", None) is False
+    is_implicit = connection.autocommit is False
     if key in _OPEN:
         _OPEN[key].writers.add(instance)
     elif instance is not None:
@@ -89,7 +89,7 @@ def _end(original: Hook, connection: Any, /, *args: Any) -> Any:
     if getattr(connection, "_podwire_session", None) is None:
         # With autocommit=True, these methods do nothing.
         is_open = _progress(connection) is not None
-        if not is_open or getattr(connection, "autocommit", None) is False:
+        if not is_open or connection.autocommit is False:
             _forget(connection)
     return result
 
@@ -128,7 +128,7 @@ def _roll_back(instance: Instance, transaction: _Transaction) -> None:
         return
     try:
         sqlite3.Connection.rollback(connection)
-        if connection.in_transaction and getattr(connection, "autocommit", None) is True:
+        if connection.in_transaction and connection.autocommit is True:
             sqlite3.Connection.execute(connection, "ROLLBACK")
     except sqlite3.Error as error:
         _report(instance, str(error).rstrip("."))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import itertools
 import sqlite3
-import sys
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.serving.files.sqlite_session import Session
@@ -28,8 +27,6 @@ SETTERS: Final = (
     *("enable_load_extension", "load_extension"),
 )
 OTHER_METHODS: Final = ("backup", "serialize", "getlimit", "getconfig")
-# What ``autocommit`` is unless the program sets it, which is possible since Python 3.12.
-LEGACY_TRANSACTIONS: Final = -1
 
 
 def connect(
@@ -114,7 +111,7 @@ class Cursor(sqlite3.Cursor):
         if not isinstance(script, str) or "\0" in script:
             return super().executescript(script)
         level = connection.isolation_level
-        is_legacy = getattr(connection, "autocommit", LEGACY_TRANSACTIONS) == LEGACY_TRANSACTIONS
+        is_legacy = connection.autocommit == sqlite3.LEGACY_TRANSACTION_CONTROL
         if is_legacy:
             _call(connection, functools.partial(sqlite3.Connection.commit, connection), "COMMIT")
             connection.isolation_level = None
@@ -183,13 +180,11 @@ class Connection(sqlite3.Connection):
             self._podwire_session.forget_file()
         super().close()
 
-    if sys.version_info >= (3, 13):
-
-        def __del__(self) -> None:
-            """Warn of an unclosed connection, unless its program had no chance to close it."""
-            if self._podwire_session is not None and self._podwire_session.is_orphaned:
-                super().close()
-            super().__del__()  # type: ignore[misc]
+    def __del__(self) -> None:
+        """Warn of an unclosed connection, unless its program had no chance to close it."""
+        if self._podwire_session is not None and self._podwire_session.is_orphaned:
+            super().close()
+        super().__del__()  # type: ignore[misc]
 
 
 def _through_session(name: str) -> Callable[..., Any]:

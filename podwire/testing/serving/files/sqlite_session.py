@@ -243,7 +243,7 @@ class Session:
             if not is_shared:
                 self._finish_readers()
             _Base.rollback(self.connection)
-            if self.connection.in_transaction and getattr(self.connection, "autocommit", 0) is True:
+            if self.connection.in_transaction and self.connection.autocommit is True:
                 self._query("ROLLBACK")
             self._has_read = False
             if not is_shared and self._can_reopen():
@@ -288,8 +288,7 @@ class Session:
     def _open(self, database: object) -> None:
         connection = self.connection
         options = self._options | {"isolation_level": connection.isolation_level}
-        if hasattr(connection, "autocommit"):
-            options["autocommit"] = connection.autocommit
+        options["autocommit"] = connection.autocommit
         del options["database"]
         # ``__init__`` also clears the attributes of subclasses.
         attributes = vars(connection) | {name: getattr(connection, name) for name in _ATTRIBUTES}

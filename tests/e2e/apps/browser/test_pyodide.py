@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import sys
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,9 +25,6 @@ from tests.support.pyodide.node import in_pyodide, needs_node, run_script
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1500), needs_node]
 
-# Python 3.11 handles requests in another order than Pyodide, which changes the names and addresses
-# in a lesson's output.
-COMPARES_ALL = sys.version_info >= (3, 13)
 # The page's own files and the lessons get the rest of 20 MB.
 MAX_RUNTIME_BYTES = 18_500_000
 API = "172.17.4.101:6443"
@@ -143,8 +139,7 @@ def plain_http(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("name", catalog.NAMES)
 def test_a_lesson_prints_the_same_as_on_linux(site: Path, results: Results, name: str) -> None:
     outputs = results.lesson if name == LESSON else in_pyodide(site, ["lesson_transcript", name])[0]
-    if COMPARES_ALL or name == LESSON:
-        assert outputs == scenarios.lesson_transcript(name)
+    assert outputs == scenarios.lesson_transcript(name)
     assert outputs[-1] == "solved"
 
 

@@ -50,8 +50,7 @@ def install() -> None:
         for pattern in patterns.split():
             for name in fnmatch.filter(dir(module), pattern):
                 delattr(module, name)
-    if hasattr(os, "process_cpu_count"):
-        os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
+    os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
     os.__all__ = [name for name in os.__all__ if hasattr(os, name)]
     fcntl.F_GETPATH, fcntl.fcntl = _GETPATH, _with_getpath
     sys.platform = "darwin"

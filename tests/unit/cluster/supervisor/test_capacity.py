@@ -8,7 +8,7 @@ import pytest
 
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.cluster.supervisor.capacity import Capacity, find_capacity, shortage
-from podwire.emulator.base.cpython.immortal import has_immortals
+from podwire.emulator.base.cpython import tuning
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,7 +27,7 @@ def test_a_cluster_that_fits_causes_no_warning() -> None:
 
 
 def test_the_warning_gives_required_and_available_resources() -> None:
-    takes = "10.15" if has_immortals() else "19.25"
+    takes = "10.15" if tuning.is_enabled() else "19.25"
     assert shortage(1000, Capacity(8_000_000_000, 512)) == (
         f"1000 nodes need about {takes} GB of memory (8.00 GB are free) and 1004 processes "
         "(512 are allowed); starting anyway"

@@ -65,7 +65,7 @@ EARLY_DROP_RANGE: Final = 64
 # Lookups ignore expired entries, so a sweep only frees memory; once a second is plenty.
 SWEEP_INTERVAL_S: Final = 1.0
 _ICMP_TIMEOUTS: Final = {ICMP: settings.ICMP_TIMEOUT, ICMPV6: settings.ICMPV6_TIMEOUT}
-# For the path of every segment: Python 3.11 reads an enum's attributes slowly.
+# For the path of every segment: a constant is faster to read than an enum's attribute.
 _INVALID: Final = TcpState.INVALID
 _IGNORE: Final = TcpState.IGNORE
 _SYN_SENT: Final = TcpState.SYN_SENT

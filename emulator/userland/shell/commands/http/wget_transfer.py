@@ -6,7 +6,6 @@ import asyncio
 import posixpath
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base import task_order
 from podwire.emulator.base.http_head import WHITESPACE, head_lines, to_bytes
 from podwire.emulator.base.http_urls import split_url
 from podwire.emulator.base.tls.support import HAS_TLS, NO_TLS
@@ -140,7 +139,7 @@ async def save(
     try:
         parts = exchange.body(method, head)
         timeout_s = options.timeout_s or GNU_TIMEOUT_S
-        while part := await task_order.wait_for(anext(parts, b""), timeout_s):
+        while part := await asyncio.wait_for(anext(parts, b""), timeout_s):
             size += len(part)
             if name == "-":
                 ctx.stdout.write(part)

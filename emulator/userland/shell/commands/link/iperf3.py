@@ -10,7 +10,7 @@ import re
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base import linux, task_order
+from podwire.emulator.base import linux
 from podwire.emulator.net.addr import unmapped_host
 from podwire.emulator.net.aio.stack_transport import endpoint_of
 from podwire.emulator.net.stack.sock.udp import MAX_PAYLOAD
@@ -281,7 +281,7 @@ async def _open_stream(control: _Control, cookie: bytes, udp: bool) -> Stream:
     sock.notify = on_arrival
     sock.send(_UDP_HELLO)
     with contextlib.suppress(TimeoutError):
-        await task_order.wait_for(answered.wait(), STEP_TIMEOUT_S)
+        await asyncio.wait_for(answered.wait(), STEP_TIMEOUT_S)
     if number := (sock.take_error() if answered.is_set() else linux.EAGAIN):
         raise _TestError(f"unable to read from stream socket: {linux.strerror(number)}")
     return stream

@@ -7,7 +7,6 @@ import contextlib
 from dataclasses import dataclass, replace
 from typing import Final
 
-from podwire.emulator.base import task_order
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import MAX_PORT, address_or_none, join_host_port
 from podwire.emulator.userland.shell.context import (
@@ -204,7 +203,7 @@ async def _dial_udp(
         # A port counts as open unless an ICMP error arrives.
         transport.sendto(b"X")
         with contextlib.suppress(TimeoutError):
-            if await task_order.wait_for(protocol.arrived.get(), options.wait_s or _SCAN_S) is None:
+            if await asyncio.wait_for(protocol.arrived.get(), options.wait_s or _SCAN_S) is None:
                 return 1
         _log_open(ctx, options, host, address, port)
         return 0
@@ -228,7 +227,7 @@ async def _relay_datagrams(
     try:
         async with asyncio.TaskGroup() as group:
             sender = group.create_task(send(), name="nc.send")
-            while datagram := await task_order.wait_for(protocol.arrived.get(), options.wait_s):
+            while datagram := await asyncio.wait_for(protocol.arrived.get(), options.wait_s):
                 data, origin = datagram
                 if "l" not in options.flags or "k" in options.flags or origin == peer:
                     ctx.stdout.write(data)
@@ -305,7 +304,7 @@ async def _listen_udp(ctx: ShellContext, options: _Options, local: tuple[str, in
     transport, protocol = await ctx.network.create_datagram_endpoint(_Datagrams, local)
     with contextlib.closing(transport):
         _log_listening(ctx, options, transport.get_extra_info("sockname"))
-        first = await task_order.wait_for(protocol.arrived.get(), _accept_timeout(ctx, options))
+        first = await asyncio.wait_for(protocol.arrived.get(), _accept_timeout(ctx, options))
         if first is None:
             return 1
         data, peer = first
@@ -332,7 +331,7 @@ async def _listen(ctx: ShellContext, options: _Options, local: tuple[str, int]) 
     try:
         _log_listening(ctx, options, local)
         while True:
-            reader, writer = await task_order.wait_for(waiting.get(), _accept_timeout(ctx, options))
+            reader, writer = await asyncio.wait_for(waiting.get(), _accept_timeout(ctx, options))
             _log_peer(
                 ctx, options, writer.get_extra_info("sockname"), writer.get_extra_info("peername")
             )
@@ -372,7 +371,7 @@ async def relay(
         await _quit_after(quit_s)
 
     async def receive() -> None:
-        while data := await task_order.wait_for(reader.read(READ_BYTES), wait_s):
+        while data := await asyncio.wait_for(reader.read(READ_BYTES), wait_s):
             ctx.stdout.write(data)
             await ctx.stdout.drain()
 

@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base import linux, task_order
+from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import (
     IP_MAX,
@@ -424,7 +424,7 @@ class _Session:
             if "A" in options.flags:
                 await asyncio.sleep(MIN_INTERVAL_S)
                 with contextlib.suppress(TimeoutError):
-                    await task_order.wait_for(self._answered.wait(), options.interval_s)
+                    await asyncio.wait_for(self._answered.wait(), options.interval_s)
             else:
                 # Relative to the start and not to the last packet, so that delays do not add up.
                 await asyncio.sleep(max(0.0, begun + seq * options.interval_s - clock.monotonic()))

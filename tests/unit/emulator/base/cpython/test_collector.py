@@ -20,7 +20,7 @@ from podwire.emulator.net.sim.loop import SimLoop
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-DEFAULT = (700, 10, 10)
+DEFAULT = (2000, 10, 10)
 TUNED = (1234, 5, 6)
 
 

@@ -126,7 +126,6 @@ def test_nothing_is_tuned_when_it_is_off(cause: str, monkeypatch: pytest.MonkeyP
         monkeypatch.setattr(sys, "abiflags", "t")
     monkeypatch.setattr(sslproto.SSLProtocol, "max_size", 1)
     code = sample.__code__
-    assert not immortal.has_immortals()
     assert immortal.make_all_immortal() == 0
     code_layout.move_code_together(code_layout.Profile({__name__: frozenset({"sample"})}))
     memory.use_small_tls_buffers()
