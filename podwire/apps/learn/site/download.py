@@ -10,6 +10,7 @@ import http.client
 import shutil
 import subprocess
 import tempfile
+import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Final
@@ -68,6 +69,8 @@ def _get(url: str) -> bytes:
         with urllib.request.urlopen(url, timeout=TIMEOUT_S) as response:
             data: bytes = response.read(MAX_DOWNLOAD_BYTES + 1)
     except OSError as error:
+        if isinstance(error, urllib.error.HTTPError):
+            error.close()  # it is also the open response
         reason = printable(str(getattr(error, "reason", error)))
     except http.client.HTTPException, ValueError:
         # Their messages can quote the URL of a proxy, with its password.
