@@ -35,6 +35,9 @@ _STDLIB: Final = "python_stdlib.zip"
 _UNUSED_STDLIB: Final = re.compile(
     r"(_pydatetime|_pyio|_pyrepl|bdb|configparser|doctest|imaplib|mailbox|multiprocessing|optparse"
     r"|pdb|pickletools|plistlib|poplib|pstats|pydoc|smtplib|sqlite3|trace|unittest|xml|xmlrpc)[./]"
+    r"|(_markupbase|cProfile|cmd|code|compileall|filecmp|fileinput|modulefinder|profile|pyclbr"
+    r"|shelve|symtable|tabnanny|wave|zipapp)\."
+    r"|(asyncio/(__main__|tools)|html/parser|logging/(config|handlers)|urllib/robotparser)\."
 )
 _WASM: Final = "pyodide.asm.wasm"
 # Pyodide's package has no license file.

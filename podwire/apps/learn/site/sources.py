@@ -25,10 +25,14 @@ _OF_TEST_API: Final = (
 _UNUSED: Final = re.compile(
     r"\.(so(\.\d+)*|dylib|pyd|dll|c|cpp|h|pyx|pxd|pxi|pyc|pyi|pth|proto|typed|hash|sha256)$"
     r"|(^|/)(\.|__pycache__/)|\.dist-info/"
-    r"|^podwire/pytest_"
+    r"|^podwire/(pytest_|compose_entrypoint)"
     r"|^podwire/apps/(compare|learn/site|reach)/"
     r"|^podwire/cli/(compare|completion|components|kind|learn|lifecycle)[./]"
-    r"|^podwire/cli/(machines|reach|ui)[./]"
+    r"|^podwire/cli/(capture|images|join|joined_shell|kubeconfig|machines|reach|run|schema)[./]"
+    r"|^podwire/cli/(ui|user_shell)[./]"
+    r"|^podwire/cluster/client/(container_watch|node_drain|pod_namespace|program_keeper|scaling)\."
+    r"|^podwire/cluster/(components/separate_node|supervisor/daemon)\.py"
+    r"|^podwire/emulator/host/oci/(client|pulling|registry_config|core/(hosts|logins|registries))\."
     r"|^podwire/cluster/(component_table|components/upstream|launch|multihost)[./]"
     rf"|^podwire/testing/(?!({'|'.join(_OF_TEST_API)})\.py)"
     r"|^podwire/agents/(apiserver/upstream|node/terminal)/"
@@ -38,6 +42,9 @@ _UNUSED: Final = re.compile(
     r"|^dns/(_?async\w+|_ddr|_trio_backend|e164|nameserver|query|quic|resolver|win32util|xfr)[./]"
     r"|^dns/(btree\w*|dnssec|dnssecalgs|transaction|versioned|zone|zonefile)[./]"
     r"|^aiohttp/(pytest_plugin|test_utils|worker)\.py"
+    # The command lines, benchmarks and parsers of other dependencies.
+    r"|^(idna/(__main__|cli)|jsonpatch_cli|google/protobuf/internal/\w+_benchmark)\.py"
+    r"|^prometheus_client/(openmetrics/)?parser\.py"
 )
 _LICENSE: Final = re.compile(r"\.dist-info/(licenses/|LICEN[CS]E|COPYING|NOTICE)")
 

@@ -23,7 +23,7 @@ IMPORT = re.compile(r"from (podwire[\w.]*) import (\([^)]*\)|.*)")
 DEFERRED = re.compile(r'features.deferred\(\s*"(.*)"')
 DNS_IMPORT = re.compile(r"^ *(?:import|from) (dns\.[\w.]+)", re.MULTILINE)
 FOR_TYPES = re.compile(r"\nif TYPE_CHECKING:\n(?:(?: .*)?\n)*")
-# Imports in functions that only the host's command line calls.
+# Imports in functions and programs that only the host runs.
 HOST_ONLY_IMPORTS = {
     ("agents.node.daemon", "agents.node.terminal.packet_log"),
     ("agents.node.services", "agents.node.terminal.protocol_log"),
@@ -31,6 +31,7 @@ HOST_ONLY_IMPORTS = {
     ("cli.logs", "cli.machines.logs"),
     ("cli.main", "cli.completion"),
     ("cli.main", "cli.completion.request"),
+    ("emulator.userland.workloads.stored_images", "emulator.host.oci.pulling"),
 }
 
 
