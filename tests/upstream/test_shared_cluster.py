@@ -146,17 +146,17 @@ async def test_nodes_have_metrics(shared: Cluster) -> None:
         assert (await client.get(nodes, "", "node-1"))["usage"]["memory"].endswith("Ki")
 
 
-def test_no_program_outlives_the_supervisor(cluster: Podwire) -> None:
-    """This is the last test of the shared cluster."""
-    programs = programs_of(cluster).values()
-    cluster.podwire("hang", "controlplane")
-    os.kill(cluster.status()["supervisor"]["pid"], signal.SIGKILL)
-    wait_for("no program is left", lambda: all(map(has_ended, programs)))
-
-
 @pytest.mark.root
 def test_no_socket_admits_another_user(cluster: Podwire) -> None:
     found = check_all_sockets(cluster)
     # The API server, its token webhook and the extension server.
     host = cluster.status()["controlplane"]["underlay"]
     assert len([address for address in found.tcp if address[0] == host]) == 3
+
+
+def test_no_program_outlives_the_supervisor(cluster: Podwire) -> None:
+    """This is the last test of the shared cluster."""
+    programs = programs_of(cluster).values()
+    cluster.podwire("hang", "controlplane")
+    os.kill(cluster.status()["supervisor"]["pid"], signal.SIGKILL)
+    wait_for("no program is left", lambda: all(map(has_ended, programs)))
