@@ -161,6 +161,7 @@ def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) ->
     for service in ("app-proxy", "app"):
         project.compose(*files, "stop", "--timeout", str(int(TIMEOUT_S)), service)
         project.compose(*files, "rm", "--force", service)
+    project.run("docker", "network", "rm", f"{project.name}_default")
     assert "/app" not in project.kubectl("get", "services,deployments", "-o", "name").out
 
 
