@@ -20,6 +20,9 @@ OLDEST: Final = "1.30"
 # The version of the tests that name none.
 SELECTED: Final = os.environ.get("PODWIRE_TEST_KUBERNETES", CURRENT)
 
+# kube-apiserver serves before it has read the roles, and until then denies all but administrators.
+restarts_api_server: Final = pytest.mark.expected_denial('forbidden: User "system:')
+
 
 def _prefix(version: str) -> Path:
     name = "kubernetes-server" if version == CURRENT else f"kubernetes-server-{version}"

@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.docs.test_documented_commands import BUILTIN_KUBECTL, README, Shell, read
 from tests.support.harness import Podwire
-from tests.support.upstream import CURRENT, OLDEST, SELECTED, server_directory
+from tests.support.upstream import CURRENT, OLDEST, SELECTED, restarts_api_server, server_directory
 
 if TYPE_CHECKING:
     from tests.support.harness import Done
@@ -75,6 +75,7 @@ def test_the_pytest_example(version: str, home: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
+@restarts_api_server
 def test_an_unchanged_suite_with_a_rolling_update_under_chaos(
     version: str,
     home: Path,

@@ -21,7 +21,7 @@ from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEF
 from tests.support.harness import Podwire, wait_for
 from tests.support.other_packages import write_metadata
 from tests.support.paths import ROOT
-from tests.support.upstream import server_directory
+from tests.support.upstream import restarts_api_server, server_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -309,6 +309,7 @@ def test_an_abandoned_request_logs_no_traceback(cluster: Podwire) -> None:
     assert "Traceback" not in cluster.podwire("logs", "controlplane").out
 
 
+@restarts_api_server
 def test_the_apis_need_no_node_and_survive_a_restart(cluster: Podwire) -> None:
     here = new_namespace(cluster, "alone")
     apply(cluster, network_set("before", "NetworkSet"), *here)

@@ -18,7 +18,7 @@ from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.watched_process import has_ended
 from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import Podwire, wait_for
-from tests.support.upstream import server_directory
+from tests.support.upstream import restarts_api_server, server_directory
 from tests.upstream.scene import SHOP, check_cut, new_namespace, open_shop, until_delivered
 
 if TYPE_CHECKING:
@@ -135,7 +135,14 @@ def test_a_stopped_cluster_resumes_with_its_objects_and_may_turn_on_rbac(podwire
 
 
 @pytest.mark.thorough("poweroff", "crash")
-@pytest.mark.parametrize("fault", ["hang", "poweroff", "crash"])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "hang",
+        pytest.param("poweroff", marks=restarts_api_server),
+        pytest.param("crash", marks=restarts_api_server),
+    ],
+)
 def test_a_fault_reaches_all_programs(cluster: Podwire, fault: str) -> None:
     programs = programs_of(cluster).values()
     cluster.podwire(fault, "controlplane")
