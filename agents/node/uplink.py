@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.boundary.early_ports import EarlyPorts
 from podwire.agents.node.boundary.host_ports import HostPorts
 from podwire.agents.node.boundary.node_ports import NodePorts
+from podwire.agents.node.boundary.reconnect import reconnect_on_lower_mtu
 from podwire.agents.node.boundary.server_shortcut import ServerShortcut
 from podwire.agents.node.boundary.stack import BoundaryStack
 from podwire.agents.node.peers import Peers
@@ -83,6 +84,7 @@ class Uplink:
         self.links.on_change.append(self.shortcut.review)
         # For the clients of the API server and etcd.
         self.servers = ServerShortcut(config, self.network, self.boundary, self.shortcut).servers
+        reconnect_on_lower_mtu(kernel.root)
         self.node_ports = NodePorts(
             self.boundary.network,
             node_ip=format_ip(config.ip),

@@ -12,6 +12,7 @@ import pytest
 
 import podwire
 from podwire.emulator.net.aio.shortcut import Shortcut
+from tests.support.builders import pod
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -101,6 +102,7 @@ async def after(cluster: Cluster, script: str) -> dict[str, Any]:
     return await health(cluster)
 
 
+API_IN_A_RACK: Final = {"racks": 2, "controlPlane": {"ip": "172.20.0.11"}}
 HEALTHY: Final = {"node-0": ("True", [True]), "node-1": ("True", [True])}
 
 
@@ -126,6 +128,26 @@ def test_a_firewall_that_admits_only_established_connections_breaks_none(family:
     )
     script = "; ".join(rules)
     assert on_both(lambda cluster: after(cluster, script), ip_family=family) == HEALTHY
+
+
+@pytest.mark.thorough("ipv6", "racks")
+@pytest.mark.parametrize(
+    "options",
+    [{"network": "flannel"}, {"ip_family": "ipv6"}, {"file": API_IN_A_RACK}],
+    ids=["flannel", "ipv6", "racks"],
+)
+def test_a_node_with_a_lowered_mtu_starts_and_stops_pods(options: dict[str, Any]) -> None:
+    large = pod("large", "node-1")
+    large["metadata"]["annotations"] = {"text": "x" * 3000}
+
+    async def scenario(cluster: Cluster) -> None:
+        async with cluster.mtu("node-1", 1400, may_miss=True), asyncio.timeout(10):
+            await cluster.apply(large)
+            await cluster.wait("pod/large")
+            await cluster.delete("pod/large")
+            await cluster.wait("pod/large", "delete")
+
+    on_both(scenario, **options)
 
 
 def test_the_first_capture_shows_open_connections() -> None:

@@ -10,7 +10,6 @@ import pytest
 from podwire.diagnosis.core import causes
 from tests.support.builders import pod
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
-from tests.support.diagnosis.control_connections import END_CONTROL_CONNECTIONS
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -37,8 +36,6 @@ async def lower_mtus(cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 async def test_a_smaller_mtu_is_a_note_only_if_all_nodes_have_it(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    for node in cluster.nodes:
-        await sh(cluster, node, f"ip link set eth0 mtu 1400; {END_CONTROL_CONNECTIONS}")
     await lower_mtus(cluster)
     notes = [("mtu", "node-0", True), ("mtu", "node-1", True)]
     assert await verdicts(cluster) == notes
@@ -79,6 +76,9 @@ async def test_an_mtu_that_stalls_an_established_connection_is_a_finding(
     podwire_cluster: Cluster,
 ) -> None:
     cluster = podwire_cluster
+    # Unlike the node's daemons, a command does not reconnect.
+    watch = asyncio.create_task(cluster.exec("node-1", "kubectl", "get", "pods", "-w", "-o=json"))
+    await asyncio.sleep(1)
     await lower_mtus(cluster)
     large = pod("large", "node-1")
     large["metadata"]["annotations"] = {"text": "x" * 3000}
@@ -105,6 +105,7 @@ async def test_an_mtu_that_stalls_an_established_connection_is_a_finding(
     for drop in history["drops"]:
         drop["source" if drop["is_reply"] else "destination"] = "10.2.250.250"
     assert ("mtu", "node-1") not in [(each.kind, each.node) for each in causes.diagnose(evidence)]
+    watch.cancel()
 
 
 async def test_a_missing_default_route_is_a_note_if_others_replace_it(

@@ -138,8 +138,7 @@ def test_served_code_and_open_blocks_outlive_their_nodes() -> None:
             greet, name="app", port=80, replicas=2, kind="Deployment", grace_period=1
         ):
             new = await cluster.add_node()
-            # A lower MTU would stall the open watches of the kubelet, and with them the drain.
-            async with cluster.mtu("node-0", 1600, may_miss=True), cluster.drain("node-0"):
+            async with cluster.mtu("node-0", 1400, may_miss=True), cluster.drain("node-0"):
                 await cluster.remove_node("node-0")
             await cluster.remove_node("node-1")
             await cluster.wait("service/app", "served")

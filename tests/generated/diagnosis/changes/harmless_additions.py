@@ -15,7 +15,6 @@ from tests.generated.diagnosis.changes.site import Step
 from tests.generated.diagnosis.clients import Flow
 from tests.generated.diagnosis.shapes import EDGE_NODE, HOST_PORT, NODES, OUTSIDER
 from tests.generated.diagnosis.survey import IPTABLES
-from tests.support.diagnosis.control_connections import END_CONTROL_CONNECTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -76,7 +75,6 @@ def same_mtu(rng: Random, survey: Survey) -> Change:
     size = rng.choice([each for each in (1400, 1442, 1450, 1460, 1492) if each >= lowest])
     test = f"ip link show eth0 | grep -q 'mtu {size} '"
     steps = [Step(each, f"ip link set eth0 mtu {size}", test) for each in (*NODES, OUTSIDER)]
-    steps += [Step(each, END_CONTROL_CONNECTIONS) for each in NODES]
     for node in NODES:
         names = [each["ifname"] for each in survey.place(node).devices]
         steps += [Step(node, f"ip link del {each}") for each in names if each in _DERIVED_DEVICES]
