@@ -145,6 +145,12 @@ async def test_a_restriction_without_its_effect_closes_its_rules(site: Site) -> 
     assert reason in (await site.causes())[0]
     assert reason in str(await site.cluster.trace("client", "ingress/admin"))
 
+    await site.restrict({"allowlist-source-range": site.client})
+    await site.restrict({"allowlist-source-range": "nowhere"})
+    (finding,) = (each for each in await site.cluster.diagnose() if each.kind == "ingress-access")
+    assert "undo that change" in finding.remedy
+    assert site.client in finding.remedy
+
     await site.restrict({"auth-tls-secret": "default/ca"})
     assert await site.status(path="/") == 503
     await site.restrict(BASIC | {"server-alias": "a.test, b.test"})

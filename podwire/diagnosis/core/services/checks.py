@@ -137,7 +137,7 @@ def _check_pods(evidence: Evidence) -> Iterator[Finding]:
 def _check_ingresses(evidence: Evidence) -> Iterator[Finding]:
     """Yield the Ingresses that no controller serves, or that name a wrong backend."""
     for ingress in evidence.all("Ingress"):
-        if finding := class_problem(ingress, evidence) or closure(ingress):
+        if finding := class_problem(ingress, evidence) or closure(ingress, evidence):
             yield finding
         for route in routes_of(ingress):
             if finding := backend_mismatch(route, evidence):

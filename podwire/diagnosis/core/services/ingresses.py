@@ -253,7 +253,7 @@ def why_request_failed(
     path = path.partition("?")[0] or "/"
     # The scheme decides only about redirects.
     if prediction := predict(evidence.derived(served_routes), "https", host, path):
-        if finding := why_rejected(prediction.route.ingress, status, body, source):
+        if finding := why_rejected(prediction.route.ingress, status, body, source, evidence):
             return finding
         return why_backend_fails(prediction.route, evidence) if status in _BACKEND_ERRORS else None
     all_routes = _routes_by_age(evidence)
