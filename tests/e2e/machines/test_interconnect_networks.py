@@ -120,12 +120,7 @@ def test_ipv6_between_machines_that_have_none(two: tuple[Host, Host]) -> None:
 def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None:
     a, b = two
     fields = "{controlTraffic: host, network: {type: calico, bfd: {interval: 1000ms}}}"
-    check_delivery(a, "node-0", start(a, b, fields=fields)[1])
-
-    def count(pattern: str, *question: str) -> int:
-        return len(re.findall(pattern, a.node("node-1", "birdc", "show", *question).out))
-
-    wait_for("BFD is up", lambda: count(r"\bUp\b", "bfd", "sessions") == 1)
+    behind_nat = start(a, b, fields=fields)[1]
     secret = {"name": "bgp", "namespace": "kube-system"}
     password = {"secretKeyRef": {"name": "bgp", "key": "mesh"}}
     create(
@@ -139,9 +134,20 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None
             "spec": {"nodeMeshPassword": password},
         },
     )
-    # Both sockets of the connection between b's node and its interconnect.
+    # Both sockets of the connection between b's node and its interconnect.  They stay open only
+    # while the nodes are on the shortcut, so no command has run on a node yet.
     signed = ["ss", "-tniH", "state", "established", "( sport = 1790 or dport = 1790 )"]
     wait_for("signed connections", lambda: b.run(signed).out.count("md5keys") == 2)
+
+    def count(pattern: str, *question: str) -> int:
+        return len(re.findall(pattern, a.node("node-1", "birdc", "show", *question).out))
+
+    check_delivery(a, "node-0", behind_nat)
+    wait_for("BFD is up", lambda: count(r"\bUp\b", "bfd", "sessions") == 1)
+    # After the shortcut, a new session still needs a signed handshake.
+    a.node("node-1", "birdc", "disable", "all")
+    assert count("Established", "protocols") == 0
+    a.node("node-1", "birdc", "enable", "all")
     wait_for("the session is back", lambda: count("Established", "protocols") == 1)
 
 
