@@ -44,6 +44,11 @@ for token in $T ${T}A $(echo $T | sed 's/[.]e/.f/'); do
   kubectl exec tools -- curl -s -o /dev/null -w '%{http_code} ' -H "Authorization: Bearer $token" \
     http://10.3.0.1:443/api/v1/namespaces/default/pods/tools
 done"""
+# The API server logs the forbidden request as a warning.
+DENIAL = (
+    'request denied: User "system:serviceaccount:default:default" cannot get resource "pods" '
+    'in API group "" in the namespace "default"\n'
+)
 # These need the OpenAPI documents, tarfile and difflib.
 KUBECTL = """
 kubectl explain svc.spec.type | grep FIELD
@@ -115,6 +120,7 @@ def results(site: Path) -> Results:
         ["commands", "{nodes: 1, dns: false}", [*JQ_BEYOND_LIMITS, *JQ_SCRIPTS]],
         ["encryption"],
         ["regexps", go_patterns(), TEXTS],
+        stderr=DENIAL,
     )
     return Results(*returned)
 
