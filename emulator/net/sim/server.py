@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import socket
+import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.waits import shielded
@@ -45,6 +46,9 @@ class SimServer(asyncio.AbstractServer):
         self._fabric = fabric
         self._factory: Callable[[], Any] | None = None
         self._backlog: list[SimStreamTransport] = []
+        # A dictionary keeps the order, which must not differ between two runs of a seed.
+        self._accepted: weakref.WeakKeyDictionary[SimStreamTransport, None]
+        self._accepted = weakref.WeakKeyDictionary()
         self._context = contextvars.copy_context()
         self._closed: asyncio.Future[None] = fabric.loop.create_future()
 
@@ -67,6 +71,7 @@ class SimServer(asyncio.AbstractServer):
     def accept(self, transport: SimStreamTransport) -> None:
         """Take a new connection; its protocol runs on this server's host."""
         if (factory := self._factory) is not None:
+            self._accepted[transport] = None
             self._context.copy().run(lambda: transport.start(factory()))
         elif len(self._backlog) >= MAX_BACKLOG:
             transport.abort()
@@ -122,6 +127,16 @@ class SimServer(asyncio.AbstractServer):
             self._backlog.pop().abort()
         if not self._closed.done():
             self._closed.set_result(None)
+
+    def close_clients(self) -> None:
+        """Close the connections that were accepted."""
+        for transport in [*self._accepted]:
+            transport.close()
+
+    def abort_clients(self) -> None:
+        """Reset the connections that were accepted."""
+        for transport in [*self._accepted]:
+            transport.abort()
 
     async def wait_closed(self) -> None:
         """Return once the socket no longer listens."""

@@ -144,6 +144,28 @@ async def test_any_kind_of_program_can_be_a_pod(running: Cluster) -> None:
             pass
 
 
+async def test_a_server_in_a_pod_ends_its_connections(running: Cluster) -> None:
+    accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    async with running.session():  # it creates the pod
+        network = running.network("client")
+        server = await network.start_server(lambda _, end: accepted.put_nowait(end), "0.0.0.0", 0)
+        reader, writer = await network.open_connection("localhost", server.address[1])
+        other_end = await accepted.get()
+        server.close_clients()
+        assert await reader.read() == b""
+        assert other_end.is_closing()
+        writer.close()
+
+        reader, writer = await network.open_connection("localhost", server.address[1])
+        other_end = await accepted.get()
+        server.abort_clients()
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        assert other_end.is_closing()
+        writer.close()
+        server.close()
+
+
 SHELL = """\
 apiVersion: v1
 kind: Pod
