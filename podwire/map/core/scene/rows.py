@@ -104,24 +104,20 @@ def _groups(names: Sequence[str], hosts: Mapping[str, str]) -> list[Sequence[str
     groups: list[Sequence[str]] = []
     if len(by_host) > MAX_COLUMNS:
         hosts_per_group = math.ceil(len(by_host) / MAX_COLUMNS)
-        for start in range(0, len(by_host), hosts_per_group):
-            groups.append(list(itertools.chain(*by_host[start : start + hosts_per_group])))
+        for batch in itertools.batched(by_host, hosts_per_group, strict=False):
+            groups.append(list(itertools.chain(*batch)))
         return groups
     size = math.ceil(len(names) / MAX_COLUMNS / _GROUP_SIZE_STEP) * _GROUP_SIZE_STEP
     # The last group of each real machine may be incomplete, which can make them too many.
     while sum(math.ceil(len(same_host) / size) for same_host in by_host) > MAX_COLUMNS:
         size += _GROUP_SIZE_STEP
     for same_host in by_host:
-        groups += _batches(same_host, size)
+        groups += itertools.batched(same_host, size, strict=False)
     return groups
 
 
-def _batches(items: Sequence[str], size: int) -> list[Sequence[str]]:
-    return [items[start : start + size] for start in range(0, len(items), size)]
-
-
 def _rows(keys: Sequence[str], *, columns: int, weight: float = 1.0) -> list[Row]:
-    return [Row(batch, columns, weight) for batch in _batches(keys, columns)]
+    return [Row(batch, columns, weight) for batch in itertools.batched(keys, columns, strict=False)]
 
 
 def areas_of(machines: Sequence[Machine], hosts: Mapping[str, str]) -> dict[str, str]:
