@@ -36,14 +36,17 @@ class _Parser(argparse.ArgumentParser):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        # Since Python 3.15, argparse suggests the closest choice, even a destructive one.
+        # By default, argparse suggests the closest choice, even a destructive one.
         self.suggest_on_error = False
 
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.prog}: {message} (see '{self.prog} --help')\n")
 
-    def format_help(self) -> str:
-        return overview.help_page() if self.prog == "podwire" else super().format_help()
+    def format_help(self, *args: Any, **options: Any) -> str:
+        """Pass on the formatter, which argparse does not provide in the browser's Python."""
+        if self.prog == "podwire":
+            return overview.help_page()
+        return super().format_help(*args, **options)
 
 
 # The modules of the subcommands that are in a subpackage.  Only the module of the subcommand that
