@@ -27,5 +27,5 @@ def select_version(document: dict[str, Any], *, is_list: bool) -> str:
     supported: dict[tuple[int, ...], str] = {}
     for each in (*offered, document.get("cniVersion")):
         if (numbers := parse_version(each)) and numbers <= _NEWEST:
-            supported[numbers] = each
+            supported[numbers] = str(each)
     return supported[max(supported)] if supported else declared

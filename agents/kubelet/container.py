@@ -7,7 +7,7 @@ import posixpath
 import shutil
 import traceback
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.real_pods import check_not_root
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import Image
 
-T = TypeVar("T")
 
 # Writes that are queued for an attached client; if it reads too slowly, it misses the next ones.
 ATTACH_BUFFER_CHUNKS = 1024
@@ -444,7 +443,7 @@ class Container:
     def show_in(self, window: Window) -> None:
         """Give the program's real terminal the size of a client's window."""
 
-    def spawn(
+    def spawn[T](
         self, work: Coroutine[Any, Any, T], name: str, *, is_inside: bool = True
     ) -> asyncio.Task[T]:
         """Start a task that stops with the container's program, if not earlier.

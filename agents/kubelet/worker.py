@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.container_starter import ContainerStarter
 from podwire.agents.kubelet.core import texts
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.node_runtime import NodeRuntime
     from podwire.agents.kubelet.sandbox import Sandbox
 
-T = TypeVar("T")
 
 # The grace period of a pod that is evicted for its volumes (immediateEvictionGracePeriodSeconds).
 EVICTION_GRACE_S = 1
@@ -371,7 +370,7 @@ class PodWorker:
             state.wait("PostStartHookError", failure or "the container has exited")
         return False
 
-    async def _while_wanted(self, work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T | None:
+    async def _while_wanted[T](self, work: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T | None:
         """The result of some work; None if it is cancelled or the pod deleted before its end."""
         working = asyncio.ensure_future(work)
         working.add_done_callback(lambda _: self._wake.set())

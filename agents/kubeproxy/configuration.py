@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubeproxy import fixed_settings
 from podwire.emulator.base.errors import UsageError
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 
-T = TypeVar("T")
 
 FILE: Final = "config.conf"
 KIND: Final = "KubeProxyConfiguration"
@@ -88,7 +87,7 @@ class _Fields:
             else:
                 self.unread[str(key)] = value
 
-    def take(self, name: str, default: T) -> T:
+    def take[T](self, name: str, default: T) -> T:
         value = self.unread.pop(name, None)
         if value is None:
             return default

@@ -44,7 +44,8 @@ def differences(one: Object, other: Object) -> Iterator[tuple[tuple[str, ...], A
     for key in {**one, **other}:
         this, that = one.get(key), other.get(key)
         if isinstance(this, dict) and isinstance(that, dict):
-            yield from (((str(key), *path), *values) for path, *values in differences(this, that))
+            for path, first, second in differences(this, that):
+                yield (str(key), *path), first, second
         elif this != that:
             yield (str(key),), this, that
 

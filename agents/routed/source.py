@@ -32,8 +32,8 @@ class Source:
         """Run the code as a new module, and return its network's class; this can raise anything."""
         module = ModuleType(MODULE_NAME)
         module.__file__ = self.path
-        # Without a loader, Python 3.15 warns when it formats a traceback.
-        module.__loader__ = loader = SourceFileLoader(MODULE_NAME, self.path)
+        # Without a loader, Python warns when it formats a traceback.
+        loader = vars(module)["__loader__"] = SourceFileLoader(MODULE_NAME, self.path)
         module.__spec__ = ModuleSpec(MODULE_NAME, loader, origin=self.path)
         # dataclasses and enum look for the module of a class there.
         sys.modules[MODULE_NAME] = module

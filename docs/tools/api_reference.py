@@ -252,6 +252,8 @@ def format_signature(function: Callable[..., Any], name: str) -> str:
         result = result.replace("AsyncGenerator", "AbstractAsyncContextManager")
     is_async = any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
     head = f"{'async def' if is_async else 'def'} {name}"
+    if function.__type_params__:
+        head += f"[{', '.join(each.__name__ for each in function.__type_params__)}]"
     if function.__name__ == "__init__":
         head, result = f"class {name}", ""
     line = f"{head}({', '.join(parts)}){result}"

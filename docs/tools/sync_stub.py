@@ -21,7 +21,6 @@ NOTICE: Final = """\
 # Generated from Cluster by 'make generate'; do not edit.  See sync.py.
 # Overloads are checked in Cluster, which marks those that overlap on purpose.
 # mypy: disable-error-code=overload-overlap"""
-TYPE_VARIABLE: Final = 'T = TypeVar("T")'
 # The modules that provide the types in the public API's signatures.
 SOURCES: Final = (collections.abc, contextlib, pathlib, typing, podwire)
 
@@ -30,9 +29,7 @@ def generate() -> str:
     """Return the stub."""
     members = "\n".join(_declarations(name, member) for name, member in DERIVED.items())
     definition = "class SyncMethods:\n" + textwrap.indent(members, "    ")
-    return "\n".join(
-        [NOTICE, "", *_imports(f"{TYPE_VARIABLE}\n{definition}"), "", TYPE_VARIABLE, "", definition]
-    )
+    return "\n".join([NOTICE, "", *_imports(definition), "", definition])
 
 
 def _declarations(name: str, member: Any) -> str:
@@ -51,14 +48,14 @@ def _member(name: str, member: Any) -> str:
     decorator = ""
     if isinstance(member, property):
         decorator, member = "@property\n", member.fget
-    _, _, rest = format_signature(member, name).partition("(")
+    head, _, rest = format_signature(member, name).partition("(")
     if name == "__init__":
-        rest += " -> None"
+        head, rest = "def __init__", f"{rest} -> None"
     if rest.startswith("\n"):
         receiver = "\n    self,"
     else:
         receiver = "self" if rest.startswith(")") else "self, "
-    return f'{decorator}def {name}({receiver}{rest}:\n    """{member.__doc__}"""\n'
+    return f'{decorator}{head}({receiver}{rest}:\n    """{member.__doc__}"""\n'
 
 
 def _imports(definition: str) -> Iterator[str]:

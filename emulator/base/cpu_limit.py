@@ -10,7 +10,7 @@ import atexit
 import os
 import signal
 import threading
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     # Gets the seconds that a call has used, and the frame that runs.
     _Observer = Callable[[float, FrameType | None], None]
 
-_T = TypeVar("_T")
 
 # A call can exceed its limit by this much.
 TICK_S: Final = 0.1
@@ -42,13 +41,13 @@ class _Watch:
         self._has_new_calls = False
         self._has_timer = False
 
-    def call(
+    def call[T](
         self,
         seconds: float,
-        function: Callable[..., _T],
+        function: Callable[..., T],
         *args: Any,
         on_tick: _Observer | None = None,
-    ) -> _T:
+    ) -> T:
         """Call a function; raises CpuLimitError if it takes too long."""
         if threading.get_ident() != threading.main_thread().ident:
             return function(*args)  # other threads get no signals

@@ -8,7 +8,7 @@ must not import this module: its caller passes ``Pattern`` as a ``Compiler``.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpu_limit import CpuLimitError, call_with_cpu_limit
 from podwire.emulator.base.errors import UsageError
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     Compiler = Callable[[str, re.RegexFlag], "Pattern"]
 
-_T = TypeVar("_T")
 
 # For one match.  Ordinary patterns take microseconds for a line.
 MAX_CPU_S: Final = 0.1
@@ -44,7 +43,7 @@ class Pattern:
         self.groups = self._compiled.groups
         self.groupindex = self._compiled.groupindex
 
-    def _limited(self, call: Callable[..., _T], *args: Any) -> _T:
+    def _limited[T](self, call: Callable[..., T], *args: Any) -> T:
         try:
             return call_with_cpu_limit(MAX_CPU_S, call, *args)
         except CpuLimitError:

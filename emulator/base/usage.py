@@ -10,7 +10,7 @@ import asyncio
 import os
 from collections.abc import Coroutine
 from contextvars import Context, ContextVar, copy_context
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.browser_mode import IN_BROWSER
 from podwire.emulator.base.clock import thread_time
@@ -18,7 +18,6 @@ from podwire.emulator.base.clock import thread_time
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-_T = TypeVar("_T")
 
 # For hosts where ``resident_bytes`` returns 0.  In a browser, CPU time is not measured either.
 UNMEASURED: Final = "resource usage is measured only when Podwire runs on Linux"
@@ -58,11 +57,11 @@ class Usage:
         """Make a call when the frozen program resumes; each task or socket holds at most one."""
         self._held.append(call)
 
-    def counting(self, work: Coroutine[Any, Any, _T]) -> Counted[_T]:
+    def counting[T](self, work: Coroutine[Any, Any, T]) -> Counted[T]:
         """The same work, counted here with all tasks that it starts."""
         return Counted(work, self)
 
-    def call(self, function: Callable[..., _T], *arguments: Any) -> _T:
+    def call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function, and count its time, unless that of its caller is counted."""
         if self._is_running:
             return function(*arguments)
@@ -83,12 +82,12 @@ def current_usage() -> Usage | None:
     return _current.get()
 
 
-class Counted(Coroutine[Any, Any, _T]):
+class Counted[T](Coroutine[Any, Any, T]):
     """A coroutine whose steps are measured."""
 
     __slots__ = ("_error", "_is_timed", "_usage", "_work")
 
-    def __init__(self, work: Coroutine[Any, Any, _T], usage: Usage, is_timed: bool = True) -> None:
+    def __init__(self, work: Coroutine[Any, Any, T], usage: Usage, is_timed: bool = True) -> None:
         self._is_timed = is_timed
         # The exception that arrived while the program was frozen.
         self._error: tuple[Any, ...] = ()
@@ -125,11 +124,11 @@ class Counted(Coroutine[Any, Any, _T]):
         """End it."""
         self._work.close()
 
-    def __await__(self) -> Generator[Any, Any, _T]:
+    def __await__(self) -> Generator[Any, Any, T]:
         """Count the steps where it is awaited."""
         return self
 
-    def __iter__(self) -> Counted[_T]:
+    def __iter__(self) -> Counted[T]:
         return self
 
     def __next__(self) -> Any:

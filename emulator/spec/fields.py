@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import TERM_PATTERN, parse_duration_s
@@ -17,7 +17,6 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-T = TypeVar("T")
 
 # The ``where`` of the file's top-level mapping.
 TOP: Final = "cluster file"
@@ -196,7 +195,7 @@ class Fields:
             raise UsageError(f"{self.path(name)}: /{length} is not a prefix length from /1 to /30")
         return ip, int(length)
 
-    def _parsed(self, name: str, parse: Callable[[str], T], text: str) -> T:
+    def _parsed[T](self, name: str, parse: Callable[[str], T], text: str) -> T:
         try:
             return parse(text)
         except UsageError as error:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl as ssl_module
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from google.protobuf.message import Message
 
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from podwire.emulator.base.notices import ServerNotices
     from podwire.etcd.core.access import EtcdAccess
     from podwire.etcd.core.http2.hpack import Header
-
-R = TypeVar("R", bound=Message)
 
 
 class Network(Protocol):
@@ -229,7 +227,7 @@ class Channel:
         """If the error ``text`` rejects a call's token, forget it: a retry fetches a new one."""
         return is_stale(text) and self._tokens.reject(used)
 
-    async def call(
+    async def call[R: Message](
         self, path: str, request: Message | bytes, response: type[R], *, read: bool
     ) -> R:
         """Make a unary call; ``request`` may be encoded already.

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from google.protobuf.message import Message
 
-    type Effect = "Message | Watch | NextBatch | Emit"
+    type Effect = Message | Watch | NextBatch | Emit
     # What comes back depends on the effect: a response message, a WatchResponse, or nothing.
     type Recipe = Generator[Effect, Any, Message]
 

@@ -14,7 +14,7 @@ The package ``phases`` has one module for each:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.attempt import Attempt, Lookup
 from podwire.diagnosis.core.probes.choices import summarize
@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.phases.shared import Server
     from podwire.diagnosis.sender import Sender
     from podwire.diagnosis.targets import Target, Targets
-
-P = TypeVar("P", bound=Phase)
 
 
 class Prober:
@@ -90,5 +88,5 @@ class Prober:
             self.notes.append(f"only {MAX_ENDPOINTS} of {len(servers)} addresses were tried")
         return servers[:MAX_ENDPOINTS]
 
-    def _phase(self, kind: type[P]) -> P:
+    def _phase[P: Phase](self, kind: type[P]) -> P:
         return kind(self.sender, self.targets, self.options, self._log)

@@ -14,7 +14,7 @@ import copy
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Self
 
 from podwire.cluster.client.status import check_node, machines_of
 from podwire.diagnosis.core.model.families import version_of
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
 
-T = TypeVar("T")
 
 # A larger cluster is traced on the machines that the probe is expected or seen to reach.
 MAX_MACHINES_TRACED_FIRST: Final = 8
@@ -238,7 +237,7 @@ class Sender:
             await self.include(relays[: limit - len(self.nodes)])
             waiting += (name for name in relays if name in self.nodes)
 
-    async def record(
+    async def record[T](
         self, plans: Sequence[PlannedProbe], timeout_s: float, send: Callable[[], Awaitable[T]]
     ) -> tuple[T, list[list[Step]]]:
         """Call ``send``, and return its result and the steps of each probe, oldest first."""

@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from itertools import chain, count
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.diagnosis.core.flows.flow_cover import ATTEMPTS, SHAPE, Cover, aspects
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.host.control.walks import View
 
-T = TypeVar("T")
 
 # Concurrent calls to machines.
 MAX_CALLS: Final = 32
@@ -164,7 +163,7 @@ class Walker:
         # The change that its machines suspend during the following walks.
         self.without: Trial | None = None
 
-    async def _ask(self, name: str, call: Callable[[NodeClient], Awaitable[T]]) -> T | None:
+    async def _ask[T](self, name: str, call: Callable[[NodeClient], Awaitable[T]]) -> T | None:
         """Call a machine; return None if this or an earlier call to it has failed."""
         if name not in self._controls or name in self.errors:
             return None

@@ -6,7 +6,7 @@ import contextlib
 import functools
 import re
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.event_loop import running_loop, warn_if_frozen
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from podwire.testing.journal import Journal
 
-T = TypeVar("T")
 
 # The remedies in the messages of code that is shared with the command line, and their replacements.
 _REMEDIES: Final = {
@@ -55,7 +54,7 @@ def check_text(where: str, value: object, hint: str) -> None:
         raise UsageError(f"{where}: expected a string, got {value!r}; {hint}")
 
 
-class Block(AbstractAsyncContextManager[T]):
+class Block[T](AbstractAsyncContextManager[T]):
     """What ``async with`` gets; without that, nothing happens, which a test must not overlook."""
 
     def __init__(
@@ -115,7 +114,7 @@ class Block(AbstractAsyncContextManager[T]):
             raise TypeError(f"use 'async with cluster.{self._name}(…):'")
 
 
-class SyncBlock(AbstractContextManager[T]):
+class SyncBlock[T](AbstractContextManager[T]):
     """What a plain ``with`` gets; ``call`` is how the user's code creates it."""
 
     def __init__(self, call: str, manager: AbstractContextManager[T]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import aiohttp
 
@@ -59,7 +59,6 @@ if TYPE_CHECKING:
     from podwire.testing.history.recorder import History
     from podwire.testing.serving.programs import Program
 
-T = TypeVar("T")
 
 RUNNING: Final = "jsonpath={.status.phase}=Running"
 
@@ -284,7 +283,7 @@ class ClusterPrograms(ClusterObjects):
             stack.callback(self._chaos.teardown.begin)
             yield session
 
-    async def call(
+    async def call[T](
         self,
         function: Callable[..., Awaitable[T]],
         *args: Any,

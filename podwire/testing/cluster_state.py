@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from podwire.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.testing.cluster_objects import TIMEOUT_S
@@ -11,8 +11,6 @@ from podwire.testing.polling import poll
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
-
-T = TypeVar("T")
 
 
 class ClusterState(ClusterLifecycle):
@@ -26,7 +24,7 @@ class ClusterState(ClusterLifecycle):
         return Node(self, name)
 
     @overload
-    async def until(
+    async def until[T](
         self,
         read: Callable[[], Awaitable[T]],
         predicate: Callable[[T], object] = bool,
@@ -35,7 +33,7 @@ class ClusterState(ClusterLifecycle):
     ) -> T: ...
 
     @overload
-    async def until(
+    async def until[T](
         self,
         read: Callable[[], T],
         predicate: Callable[[T], object] = bool,

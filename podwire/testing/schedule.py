@@ -44,6 +44,7 @@ from podwire.testing.blocks import check_text
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
+    from contextlib import AbstractAsyncContextManager
 
     from podwire.cluster.faults.injector import Injector
     from podwire.emulator.base.fault_kinds import FaultKind
@@ -346,8 +347,8 @@ async def inject(
     if not entry.kind.lasts:
         await injecting
         return None
-    injected: InjectedFault | None
-    async with injecting as injected:
+    block: AbstractAsyncContextManager[InjectedFault | None] = injecting
+    async with block as injected:
         await while_active()
     return injected
 

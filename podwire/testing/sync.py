@@ -11,7 +11,7 @@ import contextlib
 import inspect
 import json
 import threading
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.blocks import SyncBlock
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 else:
     SyncMethods = object
 
-T = TypeVar("T")
 
 # Their results can only be used on an event loop.
 ASYNC_ONLY: Final = ("session", "kr8s", "api_client")
@@ -112,7 +111,7 @@ class SyncCluster(SyncMethods):
         finally:
             self._loop.close()
 
-    def _do(self, work: Coroutine[Any, Any, T]) -> T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the thread and return its result."""
         if not self._thread.is_alive():
             work.close()
@@ -126,7 +125,7 @@ class SyncCluster(SyncMethods):
             raise
 
     @contextlib.contextmanager
-    def _within(self, make: Callable[[], AbstractAsyncContextManager[T]]) -> Generator[T]:
+    def _within[T](self, make: Callable[[], AbstractAsyncContextManager[T]]) -> Generator[T]:
         """An asynchronous context manager, made in the thread, as a plain one."""
         manager, value = self._do(_enter(make))
         try:
@@ -175,7 +174,7 @@ class SyncCluster(SyncMethods):
         """Return the ``SyncNode`` for the machine ``name``.  See ``Cluster.node``."""
         return SyncNode(self._cluster.node(name), self)
 
-    def until(
+    def until[T](
         self,
         read: Callable[[], T],
         predicate: Callable[[T], object] = bool,
@@ -324,6 +323,7 @@ def derive_method(name: str, method: Callable[..., Any]) -> Callable[..., Any] |
         expect_use(manager, self, manager.problem)
         return manager
 
+    call.__type_params__ = block.__type_params__ = method.__type_params__
     doc = f"{_summary(method)}  See ``Cluster.{name}``."
     if inspect.iscoroutinefunction(inspect.unwrap(method)):
         return _described(call, name, signature, doc)

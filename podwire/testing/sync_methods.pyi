@@ -12,7 +12,6 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 from typing import Literal
-from typing import TypeVar
 from typing import overload
 from podwire import CapturedPacket
 from podwire import Change
@@ -30,8 +29,6 @@ from podwire import SyncProcess
 from podwire import Timetable
 from podwire import Topology
 from podwire import Trace
-
-T = TypeVar("T")
 
 class SyncMethods:
     def __init__(
@@ -353,7 +350,7 @@ class SyncMethods:
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 
-    def call(
+    def call[T](
         self,
         function: Callable[..., Awaitable[T]],
         *args: Any,

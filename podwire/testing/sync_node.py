@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from podwire.testing.blocks import NodeHandle, SyncBlock
 from podwire.testing.unawaited import expect_use
@@ -14,15 +14,13 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.routing_state import NodeEvent, Route, Session, Subnet
     from podwire.testing.node import Node
 
-T = TypeVar("T")
-
 
 class _LoopThread(Protocol):
     """The methods with which ``SyncCluster`` runs asynchronous code."""
 
-    def _do(self, work: Coroutine[Any, Any, T]) -> T: ...
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T: ...
 
-    def _within(
+    def _within[T](
         self, make: Callable[[], AbstractAsyncContextManager[T]]
     ) -> AbstractContextManager[T]: ...
 

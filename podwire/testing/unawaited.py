@@ -16,7 +16,7 @@ import threading
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.event_loop import warn_if_frozen
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from types import FrameType
 
 Call = Coroutine[Any, Any, Any]
-Class = TypeVar("Class", bound=type)
 
 # The time for new tasks to begin the calls that they were given.
 TASK_START_S: Final = 0.001
@@ -169,7 +168,9 @@ def rejecting_unused(owner: object = None) -> Generator[None]:
     reject_unused(owner)
 
 
-def must_be_awaited(noun: str, owner_of: Callable[[Any], object]) -> Callable[[Class], Class]:
+def must_be_awaited[Class: type](
+    noun: str, owner_of: Callable[[Any], object]
+) -> Callable[[Class], Class]:
     """Decorate a class, so that the calls of its and its bases' public coroutines are noted."""
 
     def decorate(cls: Class) -> Class:

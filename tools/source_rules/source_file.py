@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections import defaultdict
-from typing import Final, TypeVar
-
-Node = TypeVar("Node", bound=ast.AST)
+from typing import Final
 
 _LEAVES: Final = (ast.Name, ast.Constant)
 
@@ -25,7 +23,7 @@ class SourceFile:
         """The name by which the file is imported."""
         return "podwire." + self.path.removeprefix("podwire/").removesuffix(".py").replace("/", ".")
 
-    def nodes(self, *types: type[Node]) -> list[Node]:
+    def nodes[Node: ast.AST](self, *types: type[Node]) -> list[Node]:
         """Return all nodes of these types."""
         return [node for each in types for node in self._by_type[each]]
 

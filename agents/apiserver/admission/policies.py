@@ -217,7 +217,7 @@ class Policies:
                 return request, []
         except ConditionError as error:
             return request, [str(error)]
-        key = (name_of(policy), name_of(binding), parameters and _place(parameters))
+        key = (name_of(policy), name_of(binding), _place(parameters) if parameters else None)
         if not round_.is_due(key):
             return request, []
         errors: list[str] = []

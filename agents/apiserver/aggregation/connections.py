@@ -7,7 +7,7 @@ The API server is a process of the host, so it tunnels through a kubelet
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.proxy.routes import kubelet_address, service_endpoint
 from podwire.agents.apiserver.proxy.tunnel import open_tunnel
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.net.aio.relay import Stream
 
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 DOMAIN: Final = "svc"
 
@@ -42,7 +41,7 @@ class ServiceNetwork:
     def loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,

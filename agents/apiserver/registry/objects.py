@@ -7,7 +7,7 @@ pure, and in its ``Hooks`` otherwise.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.admission.core.request import AdmissionRequest
 from podwire.agents.apiserver.admission.groups import GroupAdmission
@@ -53,8 +53,6 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.kube.apimachinery.resources import ResourceType
-
-    _T = TypeVar("_T")
 
 
 class Objects(Lister):
@@ -257,9 +255,9 @@ class Objects(Lister):
             await self.cache.fresh()
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
-    async def _check(
-        self, resource: ResourceType, size: int, work: Callable[[], _T], *, dry_run: bool
-    ) -> _T:
+    async def _check[T](
+        self, resource: ResourceType, size: int, work: Callable[[], T], *, dry_run: bool
+    ) -> T:
         """Return ``work()``, which validates ``size`` bytes of a resource."""
         if resource.strategy.is_programmable:
             return await self.workers.run(work)

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    _T = TypeVar("_T")
 
 # Bytes of JSON up to which an object is handled in the event loop: 15 ms if it is all small values.
 SMALL_BYTES: Final = 16 * 1024
@@ -29,11 +28,11 @@ class WorkerPool:
         self._enabled = enabled
         self._pool: ThreadPoolExecutor | None = None
 
-    async def run_if_large(self, size: int, work: Callable[[], _T]) -> _T:
+    async def run_if_large[T](self, size: int, work: Callable[[], T]) -> T:
         """Return ``work()``, using a thread only if its input of ``size`` bytes is large."""
         return work() if size <= SMALL_BYTES else await self.run(work)
 
-    async def run(self, work: Callable[[], _T]) -> _T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Return ``work()``, computed in a thread.
 
         The function may modify only its own inputs, and must copy a shared table to iterate it.

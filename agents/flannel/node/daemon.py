@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.flannel.core.backend import backend_mtu
 from podwire.agents.flannel.core.config import (
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.etcd.client import Event
 
-T = TypeVar("T")
 
 PREFIX: Final = "/coreos.com/network"
 # Between attempts to read the network configuration, as in flannel.
@@ -324,7 +323,7 @@ class _Flanneld:
             " Max retries reached trying to acquire a subnet"
         )
 
-    async def _retry(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _retry[T](self, request: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await request()

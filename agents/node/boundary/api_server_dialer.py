@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.boundary.stack import BoundaryStack
     from podwire.agents.pod_network.node_config import NodeConfig
-    from podwire.emulator.net.aio.asyncio_network import P
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_connector import Dialer
 
@@ -71,7 +70,7 @@ class _BoundaryDialer:
     def loop(self) -> asyncio.AbstractEventLoop:
         return self._node.loop
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,

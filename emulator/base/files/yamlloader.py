@@ -71,7 +71,7 @@ def check_structure(text: str | bytes, max_values: int, parser: Any = FAST_PARSE
 class _GoScalars(yaml.constructor.SafeConstructor):
     """Resolves plain values by the rules of ``_PLAIN``."""
 
-    yaml_implicit_resolvers: ClassVar[dict[str, list[tuple[str, re.Pattern[str]]]]] = {}
+    yaml_implicit_resolvers: ClassVar[dict[str | None, list[tuple[str, re.Pattern[str]]]]] = {}
 
 
 def _number(loader: Any, node: yaml.ScalarNode) -> float:

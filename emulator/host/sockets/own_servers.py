@@ -7,7 +7,7 @@ clients' data.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from podwire.emulator.host.sockets.peer_uid import name_of
 
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
-    P = TypeVar("P", bound=asyncio.BaseProtocol)
-
 
 class OwnServers:
     """The host's network, for clients that take one, such as ``EtcdClient``."""
@@ -26,7 +24,7 @@ class OwnServers:
     def __init__(self, guard: PeerUidCheck) -> None:
         self._guard = guard
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,

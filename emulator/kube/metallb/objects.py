@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.labels import Selector
     from podwire.emulator.kube.apimachinery.objects import Object
 
-_T = TypeVar("_T")
 # RFC 4271 allows no shorter hold time, except 0.
 MIN_HOLD_S: Final = 3
 
@@ -43,7 +42,7 @@ def read_config(objects: Iterable[Object], defaults: Defaults) -> Config:
     """Combine objects of any of the kinds with the cluster file's settings; skip invalid ones."""
     ordered = sorted(objects, key=lambda obj: (name_of(obj), namespace_of(obj)))
 
-    def all_of(kind: str, read: Callable[[Object], _T]) -> list[_T]:
+    def all_of[T](kind: str, read: Callable[[Object], T]) -> list[T]:
         found = []
         for obj in ordered:
             if obj.get("kind") == kind:

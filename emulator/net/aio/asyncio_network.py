@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
 
@@ -13,8 +13,6 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Awaitable, Callable, Iterable
 
-P = TypeVar("P", bound=asyncio.BaseProtocol)
-D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
 DEFAULT_STREAM_LIMIT: Final = 64 * 1024  # asyncio's own default for StreamReader
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
@@ -35,7 +33,7 @@ class AsyncioNetwork(ABC):
         """
 
     @abstractmethod
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,
@@ -64,7 +62,7 @@ class AsyncioNetwork(ABC):
         """
 
     @abstractmethod
-    async def create_datagram_endpoint(
+    async def create_datagram_endpoint[D: asyncio.DatagramProtocol](
         self,
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,

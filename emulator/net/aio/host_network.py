@@ -13,8 +13,6 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.net.aio.asyncio_network import D, P
-
 
 class HostNetwork(AsyncioNetwork):
     """Delegates to the running event loop."""
@@ -27,7 +25,7 @@ class HostNetwork(AsyncioNetwork):
         found = await self.loop.getaddrinfo(host, None, family=family, type=socket.SOCK_STREAM)
         return [str(address[0]) for *_, address in found]
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,
@@ -61,7 +59,7 @@ class HostNetwork(AsyncioNetwork):
         server.address = server.sockets[0].getsockname()[:2]
         return server
 
-    async def create_datagram_endpoint(
+    async def create_datagram_endpoint[D: asyncio.DatagramProtocol](
         self,
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,

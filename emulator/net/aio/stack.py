@@ -12,7 +12,7 @@ import contextvars
 import copy
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.owner import CURRENT_OWNER
@@ -46,8 +46,6 @@ if TYPE_CHECKING:
 
     Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
-P = TypeVar("P", bound=asyncio.BaseProtocol)
-D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
 PING_PAYLOAD: Final = bytes(range(8, 64))  # 56 bytes, as ping(8) fills them
 
@@ -241,7 +239,7 @@ class StackNetwork(AsyncioNetwork):
         """Let new TCP connections of a port retransmit and acknowledge later, as both ends must."""
         self._table.min_rto_s[port] = seconds
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,
@@ -416,7 +414,7 @@ class StackNetwork(AsyncioNetwork):
 
     # -- UDP -----------------------------------------------------------------------------------
 
-    async def create_datagram_endpoint(
+    async def create_datagram_endpoint[D: asyncio.DatagramProtocol](
         self,
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,

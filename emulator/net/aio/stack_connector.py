@@ -26,7 +26,7 @@ from podwire.emulator.net.aio.socket_options import BRIDGE
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
-    from typing import Protocol, TypeVar
+    from typing import Protocol
 
     from aiohttp.client import ClientTimeout
     from aiohttp.client_proto import ResponseHandler
@@ -35,15 +35,13 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.aio.keepalive import Probing
 
-    P = TypeVar("P", bound=asyncio.BaseProtocol)
-
     class Dialer(Protocol):
         """Makes connections as asyncio's event loop does."""
 
         @property
         def loop(self) -> asyncio.AbstractEventLoop: ...
 
-        async def create_connection(
+        async def create_connection[P: asyncio.BaseProtocol](
             self,
             factory: Callable[[], P],
             host: str,

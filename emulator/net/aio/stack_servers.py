@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER, SERVER_CLIENT
 
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.aio.layer import Layer
     from podwire.emulator.net.aio.stack import StackNetwork
-
-    P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 class Via(NamedTuple):
@@ -68,7 +66,7 @@ class ServerNetwork:
     def loop(self) -> asyncio.AbstractEventLoop:
         return self._network.loop
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self,
         factory: Callable[[], P],
         host: str,

@@ -6,7 +6,7 @@ packet loss do not apply to it; ``Fabric.sent`` counts it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -16,9 +16,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.aio.stack import StackNamespace
     from podwire.emulator.net.sim.loop import SimLoop
-
-P = TypeVar("P", bound="asyncio.BaseProtocol")
-D = TypeVar("D", bound="asyncio.DatagramProtocol")
 
 
 class _Unserved:
@@ -40,14 +37,13 @@ class DirectNetwork(StackNetwork):
         self._address = address
         self._nodes = nodes
 
-    async def create_connection(
+    async def create_connection[P: asyncio.BaseProtocol](
         self, factory: Callable[[], P], host: str, port: int, **options: Any
     ) -> tuple[asyncio.Transport, P]:
         """See ``StackNetwork``."""
         if host not in self._nodes:
             return await super().create_connection(factory, host, port, **options)
-        connected: tuple[asyncio.Transport, P]
-        connected = await self._direct.create_connection(
+        connected: tuple[asyncio.Transport, P] = await self._direct.create_connection(
             factory, host, port, local_addr=(self._address, 0)
         )
         return connected
@@ -72,7 +68,7 @@ class DirectNetwork(StackNetwork):
         """See ``StackNetwork``."""
         return self._direct.network.listen([self._address], port).serve(factory)
 
-    async def create_datagram_endpoint(
+    async def create_datagram_endpoint[D: asyncio.DatagramProtocol](
         self,
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,

@@ -6,7 +6,7 @@ import json
 import re
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.agents.pod_network import added_policies
@@ -21,7 +21,6 @@ from podwire.testing.schedule import Entry, read_timetable
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-T = TypeVar("T")
 PodName = tuple[str, str]  # with the namespace first
 
 # The fields of the cluster file that a lesson may set: none of them reaches the host.
@@ -193,7 +192,9 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
     warnings: list[str] = []
     manifests = Collector(warnings.append)
 
-    def items(name: str, read: Callable[[object, str], T], optional: bool = False) -> tuple[T, ...]:
+    def items[T](
+        name: str, read: Callable[[object, str], T], optional: bool = False
+    ) -> tuple[T, ...]:
         if name not in top and (optional or (is_guided and name in _REPAIR_FIELDS)):
             return ()
         return _list(top.get(name, None), name, read)
@@ -230,7 +231,7 @@ def _guided(value: object, where: str, spec: ClusterSpec) -> GuidedStep:
             "them in an indented block after '|'"
         )
 
-    def items(name: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
+    def items[T](name: str, read: Callable[[object, str], T]) -> tuple[T, ...]:
         return _list(fields.get(name, None), fields.path(name), read) if name in fields else ()
 
     return GuidedStep(

@@ -91,8 +91,9 @@ def forget_function_fixtures(item: pytest.Function) -> None:
 def _finalizers_of(item: pytest.Item) -> list[Callable[[], object]]:
     state: Any = item.session._setupstate
     is_pytest_6 = isinstance(state.stack, list)
-    finalizers: list[Callable[[], object]]
-    finalizers = state._finalizers.get(item, []) if is_pytest_6 else state.stack[item][0]
+    finalizers: list[Callable[[], object]] = (
+        state._finalizers.get(item, []) if is_pytest_6 else state.stack[item][0]
+    )
     return finalizers
 
 

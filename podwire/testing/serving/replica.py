@@ -8,7 +8,7 @@ import functools
 import signal
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from podwire.testing.backends.machines import Machines
     from podwire.testing.serving.programs import Program
 
-T = TypeVar("T")
 
 # How often to try to reach a container that has restarted, while its node still boots.
 RETRY_S: Final = 0.05
@@ -377,7 +376,7 @@ class Replica:
             on_exit = functools.partial(self._outside.copy().run, self._on_exit, run)
             stack.callback(await watch(on_exit))
 
-    async def _retrying(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _retrying[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Call a function of the container's network, whose node may still boot."""
         while True:
             try:

@@ -11,7 +11,7 @@ import signal
 import threading
 import traceback
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from podwire.emulator.base.cpython.abandoned_threads import call_before_joining
 from podwire.emulator.base.rng import seeded_rng
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     import datetime
     from collections.abc import Callable, Coroutine, Generator
 
-T = TypeVar("T")
 
 # The simulations that have not been closed, each with the process and the thread that created it.
 _OPEN: Final[dict[Simulation, tuple[int, threading.Thread]]] = {}
@@ -132,7 +131,7 @@ class Simulation:
         seed = self.world.seed
         self.loop.jitter.set(default_jitter_us(seed), seeded_rng(seed, "jitter"))
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion."""
         __tracebackhide__ = True
         with self._watching_alarm(), member_of(self):

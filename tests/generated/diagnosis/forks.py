@@ -10,7 +10,7 @@ import tempfile
 import traceback
 import warnings
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.testing.search.snapshots import DirectorySnapshot
 
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from types import FrameType
 
-T = TypeVar("T")
 
 # The real time after which a copy is killed; a busy host can slow a run twentyfold.
 LIMIT_S: Final = 900
@@ -90,7 +89,7 @@ class Checkpoint:
         self._files = DirectorySnapshot(Path(tempfile.gettempdir()))
         self._files.release()
 
-    def call(self, function: Callable[[], T], limit_s: int = LIMIT_S) -> T:
+    def call[T](self, function: Callable[[], T], limit_s: int = LIMIT_S) -> T:
         """Return the result of a function in a child process that starts from this state."""
         remaining_s = None if _cpu_deadline_s is None else _cpu_deadline_s - cpu_s()
         if remaining_s is not None and remaining_s <= 0:

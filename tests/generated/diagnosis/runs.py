@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import functools
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.testing.simulation.simulation import Simulation
 from tests.generated.diagnosis.answers import findings_that_count, trace_that_counts
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from tests.generated.diagnosis.results import Score
     from tests.generated.diagnosis.shapes import Shape
 
-T = TypeVar("T")
 
 # Daemons have restored what they can by then, and a silent node is NotReady.
 SETTLE_S: Final = 70
@@ -95,7 +94,7 @@ class Judge:
         self._simulation.run(self.scene.start())
         self.healthy = Checkpoint()
 
-    def _in_copy(self, origin: Checkpoint, main: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    def _in_copy[T](self, origin: Checkpoint, main: Callable[[], Coroutine[Any, Any, T]]) -> T:
         return origin.call(lambda: self._simulation.run(main()))
 
     def customize(self, plan: Plan) -> None:

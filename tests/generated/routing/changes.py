@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -13,8 +13,6 @@ if TYPE_CHECKING:
 
 # A description lists at most this many links.
 MAX_LISTED = 40
-
-Key = TypeVar("Key")
 
 
 class Kind(enum.StrEnum):
@@ -110,7 +108,7 @@ class Change(NamedTuple):
             case Kind.RESTORE_TUNNEL:
                 graph.tunnel_drops.difference_update(self.links)
 
-    def _set_values(self, values: dict[Key, float], keys: Iterable[Key]) -> None:
+    def _set_values[Key](self, values: dict[Key, float], keys: Iterable[Key]) -> None:
         for key in keys:
             if self.value:
                 values[key] = self.value

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.config import (
     BfdConfig,
@@ -15,8 +15,6 @@ from podwire.agents.bird.core.config import (
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import SpeakerConfig
-
-P = TypeVar("P", StaticConfig, DeviceConfig, KernelConfig, DirectConfig, BfdConfig)
 
 
 @dataclass(slots=True)
@@ -39,5 +37,7 @@ class Switches:
             config = replace(config, bfd=self._switch(config.bfd))
         return config
 
-    def _switch(self, part: P) -> P:
+    def _switch[P: (StaticConfig, DeviceConfig, KernelConfig, DirectConfig, BfdConfig)](
+        self, part: P
+    ) -> P:
         return replace(part, disabled=self.off.get(part.name, part.disabled))

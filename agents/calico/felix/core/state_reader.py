@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.felix.core.entities import policy_selector, read_rules
 from podwire.agents.calico.felix.core.model import (
@@ -63,9 +63,6 @@ _POLICY_KINDS: Final = ("NetworkPolicy", "GlobalNetworkPolicy")
 # The nodes receive a change at about the same time, and a transaction has at most 128 policies.
 MAX_SHARED_POLICIES: Final = 256
 _ACTIONS: Final = {"Accept": "ACCEPT", "Drop": "DROP", "Return": "RETURN"}
-
-
-_T = TypeVar("_T")
 
 
 class _Configuration(NamedTuple):
@@ -191,7 +188,7 @@ class StateReader:
             self._sorted = True
         records = [each.record for each in self._parsed.values()]
 
-        def of(kind: type[_T]) -> tuple[_T, ...]:
+        def of[T](kind: type[T]) -> tuple[T, ...]:
             return tuple(record for record in records if type(record) is kind)
 
         configurations = {each.name: each.spec for each in of(_Configuration)}

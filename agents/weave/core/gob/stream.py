@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core.gob.cursor import (
     Cursor,
@@ -48,8 +48,6 @@ MAX_KNOWN_SIZE: Final = 4096
 # Go numbers the types of a program from here on, and those of definitions from 16.
 _FIRST_NUMBER: Final = 65
 _FIRST_BUILT_IN: Final = 16
-
-T = TypeVar("T")
 
 
 _COMMON: Final = Struct(Common, {"Name": STRING, "Id": INT}, "CommonType")
@@ -175,7 +173,7 @@ class Definitions:
         copy._types = self._types.copy()
         return copy
 
-    def reader(self, kind: GobType[T], number: int) -> Callable[[Cursor], T]:
+    def reader[T](self, kind: GobType[T], number: int) -> Callable[[Cursor], T]:
         """How to read a value of the type ``number`` as ``kind``; raises GobError."""
         read: Callable[[Cursor], T] | None = self._readers.get((kind, number))
         if read is None:
@@ -250,7 +248,7 @@ class Decoder:
         """True if the stream has no more values."""
         return self._cursor.position == len(self._cursor.data)
 
-    def read(self, kind: GobType[T]) -> T:
+    def read[T](self, kind: GobType[T]) -> T:
         """The next value; raises GobError if there is none, or none of this type."""
         cursor = self._cursor
         start = cursor.position

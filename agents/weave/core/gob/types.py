@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from podwire.agents.weave.core.gob.cursor import (
     Cursor,
@@ -29,13 +29,8 @@ if TYPE_CHECKING:
 
         def get(self, number: int) -> Definition: ...
         def describe(self, number: int) -> str: ...
-        def reader(self, kind: GobType[T], number: int) -> Callable[[Cursor], T]: ...
+        def reader[T](self, kind: GobType[T], number: int) -> Callable[[Cursor], T]: ...
         def skipper(self, number: int) -> Callable[[Cursor], Any]: ...
-
-
-T = TypeVar("T")
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class GobType[T]:
@@ -71,7 +66,7 @@ class GobType[T]:
         raise NotImplementedError
 
 
-class Basic(GobType[T]):
+class Basic[T](GobType[T]):
     """A type that needs no definition."""
 
     def __init__(
@@ -121,7 +116,7 @@ OCTETS: Final = Basic("[]byte", 5, b"", push_octets, pull_octets)
 STRING: Final = Basic("string", 6, "", _push_text, _pull_text)
 
 
-class Slice(GobType[tuple[T, ...]]):
+class Slice[T](GobType[tuple[T, ...]]):
     """A slice, as a tuple."""
 
     zero = ()
@@ -145,7 +140,7 @@ class Slice(GobType[tuple[T, ...]]):
         return lambda cursor: tuple([pull(cursor) for _ in range(cursor.pull_count())])
 
 
-class Map(GobType["Mapping[K, V] | None"]):
+class Map[K, V](GobType["Mapping[K, V] | None"]):
     """A map; None is Go's nil, which structs omit while they send an empty map."""
 
     zero = None
@@ -171,7 +166,7 @@ class Map(GobType["Mapping[K, V] | None"]):
         return lambda cursor: {key(cursor): value(cursor) for _ in range(cursor.pull_count())}
 
 
-class Struct(GobType[T]):
+class Struct[T](GobType[T]):
     """A struct, as a NamedTuple whose fields are in the order of ``fields``: Go's name and type."""
 
     def __init__(
@@ -242,7 +237,7 @@ class Struct(GobType[T]):
             raise GobError(f"{error} in {self.name}.{name}") from None
 
 
-class Pointer(GobType["T | None"]):
+class Pointer[T](GobType["T | None"]):
     """A pointer, which gob writes as what it points to; None is Go's nil, which is omitted."""
 
     zero = None

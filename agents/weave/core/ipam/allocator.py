@@ -6,7 +6,7 @@ a ring arrives and every 5 s.  Results are delivered to the caller's callback.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.channel import MeshError
 from podwire.agents.weave.core.gob import GobError
@@ -49,8 +49,6 @@ MAX_CLAIM_TRIES: Final = 5
 MAX_NICKNAMES: Final = 4096
 # Containers without an ID are known by their address.
 ANONYMOUS: Final = "_"
-
-R = TypeVar("R", bound=Request)
 
 
 class Allocator(Holdings):
@@ -159,7 +157,9 @@ class Allocator(Holdings):
         """Call a function after the next state of a peer: it may have a ring, or a proposal."""
         self._on_heard.append(call)
 
-    def _begin(self, request: R, waiting: list[R], attempt: Callable[[R], bool]) -> None:
+    def _begin[R: Request](
+        self, request: R, waiting: list[R], attempt: Callable[[R], bool]
+    ) -> None:
         if not attempt(request):
             if len(waiting) < MAX_WAITING:
                 waiting.append(request)

@@ -63,7 +63,7 @@ class _Folder:
 
 
 # A string is the target of a symbolic link.
-type _Node = "_Folder | str | What"
+type _Node = _Folder | str | What
 type _Path = tuple[str, ...]
 
 

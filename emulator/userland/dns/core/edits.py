@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import re
 from difflib import SequenceMatcher, get_close_matches
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.userland.dns.core.cluster import is_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-T = TypeVar("T")
 
 # A changed line is a variant of a standard one if they are this similar.
 MIN_SIMILARITY: Final = 0.4
@@ -32,7 +31,7 @@ class Edit(NamedTuple):
     end: int
     new: Sequence[str] = ()
 
-    def splice(self, old: Sequence[T], new: Sequence[T]) -> list[T]:
+    def splice[T](self, old: Sequence[T], new: Sequence[T]) -> list[T]:
         """Replace the edit's range in a list that has an item for each line."""
         return [*old[: self.start], *new, *old[self.end :]]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.redis.core.values import (
     MAX_INT,
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.redis.core.server import Server
 
 type Args = list[bytes]
-T = TypeVar("T", bytes, List, Hash, Set, SortedSet)
 NEGATIVE_TIMEOUT: Final = "ERR timeout is negative"
 
 
@@ -101,7 +100,7 @@ class Call:
             return None
         return self.db.values.get(key)
 
-    def lookup(self, key: bytes, kind: type[T]) -> T | None:
+    def lookup[T: (bytes, List, Hash, Set, SortedSet)](self, key: bytes, kind: type[T]) -> T | None:
         """The value if the key exists; raises CommandError if it has another type."""
         value = self.find(key)
         if value is None:
@@ -110,7 +109,7 @@ class Call:
             raise CommandError(WRONG_TYPE)
         return value
 
-    def make(self, key: bytes, kind: type[T]) -> T:
+    def make[T: (bytes, List, Hash, Set, SortedSet)](self, key: bytes, kind: type[T]) -> T:
         """The value of the key, made if it has none."""
         found = self.lookup(key, kind)
         if found is None:

@@ -86,7 +86,7 @@ class NullList:
 NULL_LIST: Final = NullList()
 OK: Final = Simple("OK")
 QUEUED: Final = Simple("QUEUED")
-type Reply = bytes | int | float | Simple | Failure | NullList | "Sequence[Reply]" | None  # fmt: skip
+type Reply = bytes | int | float | Simple | Failure | NullList | Sequence[Reply] | None
 
 
 def score_text(score: float, *, shortest: bool) -> bytes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.cluster.multihost.core.admission import (
     Admission,
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from podwire.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Call, Handler
 
-T = TypeVar("T")
 
 # What a member gets besides its own certificates: its nodes' tokens, and the administrator's.
 SHARED_FILES: Final = ("tokens.csv", "admin.crt", "admin.key")
@@ -85,7 +84,7 @@ class RosterEditor:
         """Follow the interconnect until cancelled."""
         await self._presence.run()
 
-    async def _change(self, change: Coroutine[Any, Any, T]) -> T:
+    async def _change[T](self, change: Coroutine[Any, Any, T]) -> T:
         """Run a change after the earlier ones, and finish it even if the caller disconnects."""
 
         async def in_turn() -> T:

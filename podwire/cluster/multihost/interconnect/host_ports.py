@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node_base.port_list import KEYS, PORTS
 from podwire.cluster.multihost.interconnect.core.services import parse_ports
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from podwire.cluster.multihost.interconnect.mesh import Mesh
     from podwire.cluster.multihost.link.link import Link
 
-    T = TypeVar("T")
 
 POLL_S: Final = 0.25
 
@@ -55,7 +54,7 @@ class HostPortExchange:
                 self.on_keys(self._read(KEYS, dict))
             await asyncio.sleep(POLL_S)
 
-    def _read(self, suffix: str, parse: Callable[[Any], T]) -> dict[str, T]:
+    def _read[T](self, suffix: str, parse: Callable[[Any], T]) -> dict[str, T]:
         found = {}
         for path in self._lists.glob(f"*{suffix}"):
             with contextlib.suppress(OSError, ValueError, TypeError):

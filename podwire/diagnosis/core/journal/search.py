@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.journal.reads import differs_where_read, watched
 from podwire.diagnosis.core.journal.undoing import changed_subject, kind_in
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.finding import Subject
     from podwire.emulator.kube.changes.undo import Undo
 
-T = TypeVar("T")
 
 # The budget of one search; each trial indexes the cluster's objects again.
 MAX_TRIALS: Final = 200
@@ -101,7 +100,7 @@ class Search:
         """Return the first undo after which something works that fails today."""
         return next((undo for undo, result in self.trials(works) if result), None)
 
-    def trials(self, decide: Callable[[Evidence], T]) -> Iterator[tuple[Undo, T]]:
+    def trials[T](self, decide: Callable[[Evidence], T]) -> Iterator[tuple[Undo, T]]:
         """Yield the undos that may alter a decision, each with the decision after it."""
         # Recording the reads costs as much as a single trial.
         undos = self._read_by(decide) if len(self.undos) > 1 else self.undos

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from podwire.agents import networks
 from podwire.diagnosis.core.model import families
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
 Object = dict[str, Any]
 # The entries of an index; a key can have many objects.
 Entries = Iterator[tuple[Hashable, Object]]
-T = TypeVar("T")
 
 _FINISHED_PHASES: Final = ("Succeeded", "Failed")
 
@@ -152,7 +151,7 @@ class Evidence:
             return self
         return self.origin.derived(_projections)[version]
 
-    def derived(self, compute: Callable[[Evidence], T]) -> T:
+    def derived[T](self, compute: Callable[[Evidence], T]) -> T:
         """Return ``compute(self)``, which is called only once; the result must not be changed."""
         if compute not in self._derived:
             self._derived[compute] = compute(self)

@@ -181,11 +181,11 @@ def _close_file(original: Hook, raw: io.FileIO, /) -> None:
 PATCHES: Final = PatchSet(
     {
         "io: open": _open_file,
+        "io.FileIO: close": _close_file,
         "os: open dup": _open_number,
         "os: dup2": _dup2,
         "os: pipe pipe2": _pipe,
         "os: close": _close_number,
-        "io.FileIO: close": _close_file,
     },
     redirect_builtins=True,
 )

@@ -17,7 +17,7 @@ import sqlite3
 import threading
 import time
 import weakref
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from podwire.testing.instances.instance import CURRENT, State, outside_pods
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
     from podwire.testing.instances.instance import Instance
 
-T = TypeVar("T")
 
 LOG: Final = logging.getLogger("podwire")
 # The pauses of SQLite's busy handler; it repeats the last one.
@@ -145,7 +144,7 @@ class Session:
         """Never close or reopen the connection, which no longer belongs to its file."""
         self._path, self._is_suspended = "", False
 
-    def call(self, action: Callable[[], T], sql: object = "") -> T:
+    def call[T](self, action: Callable[[], T], sql: object = "") -> T:
         """Call a method of the connection or of a cursor, which executes ``sql``."""
         exit_if_crashed()
         self.check_thread()
@@ -170,7 +169,7 @@ class Session:
             self._remember_pragma(str(sql))
         return result
 
-    def _attempt(self, action: Callable[[], T], keyword: str) -> T:
+    def _attempt[T](self, action: Callable[[], T], keyword: str) -> T:
         self._note_user()
         if not self.connection.in_transaction:
             self._has_read = False
@@ -187,7 +186,7 @@ class Session:
             if self._needs_release:
                 outside_pods().run(self.release)
 
-    def _with_real_timeout(self, action: Callable[[], T]) -> T:
+    def _with_real_timeout[T](self, action: Callable[[], T]) -> T:
         self._query(f"PRAGMA busy_timeout = {self._timeout_ms}")
         try:
             return action()

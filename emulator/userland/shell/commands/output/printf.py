@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.escapes import unescape_echo, unescape_printf
@@ -12,7 +12,6 @@ from podwire.emulator.userland.shell.escapes import unescape_echo, unescape_prin
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T", int, float)
 # At most 4 digits, since a larger width could need gigabytes.
 _CONVERSION: Final = re.compile(
     r"%([-+ #0]*)(\*|[0-9]{0,4})(?:\.(\*|[0-9]{0,4}))?([%a-zA-Z])", re.ASCII
@@ -86,7 +85,7 @@ class _Printer:
     def _float(self) -> float:
         return self._number(float)
 
-    def _number(self, parse: Callable[[str], T]) -> T:
+    def _number[T: (int, float)](self, parse: Callable[[str], T]) -> T:
         word = self.words.pop(0) if self.words else "0"
         if word[:1] in ("'", '"'):  # the number of a character
             return parse(str(ord((word + "\0")[1])))
