@@ -98,9 +98,8 @@ def _make(folder: Path) -> None:
     if not all(each.stat().st_mode & 0o001 for each in (python, *python.parents)):
         name = f"python{sys.version_info.major}.{sys.version_info.minor}"
         _copy(python / "bin" / name, part / "python" / "bin" / name)
-        # conda's Python has all its libraries in its own prefix.
-        libraries = "lib/*.so*" if (python / "conda-meta").exists() else "lib/libpython*.so*"
-        for each in (*python.glob(libraries), *(python / "lib" / name).iterdir()):
+        # Some builds, such as conda's, have OpenSSL and their other libraries in the prefix.
+        for each in (*python.glob("lib/*.so*"), *(python / "lib" / name).iterdir()):
             if each.name not in LEFT_OUT:
                 _copy(each, part / "python" / each.relative_to(python))
     part.rename(folder)
