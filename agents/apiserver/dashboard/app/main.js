@@ -11,6 +11,7 @@ import { PAGES } from "./pages/table.js";
 
 const frame = makeFrame(PAGES);
 let closing = new AbortController();
+/** @type {object | null | undefined} */
 let shown = null;
 
 function show() {

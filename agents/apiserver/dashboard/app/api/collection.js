@@ -70,6 +70,7 @@ export class Collection {
   }
 
   async #watch(signal, pause) {
+    /** @type {ApiError | null} */
     let refusal = null;
     const query = { watch: "1", allowWatchBookmarks: "1", resourceVersion: this.#version };
     await stream(this.#address(query), {

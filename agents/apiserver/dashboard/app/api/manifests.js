@@ -60,6 +60,7 @@ function fieldsOf(lines) {
   const first = lines.find((line) => /^\s*[^\s#]/.test(line)) ?? "";
   const indent = first.match(/^ */)[0].length;
   const fields = {};
+  /** @type {string[] | null} */
   let current = null;
   for (const line of lines) {
     const found = line.slice(indent).match(/^(["']?)([\w./-]+)\1\s*:(?:\s+(.*))?$/);

@@ -109,12 +109,12 @@ export class Table {
       this.#rows.set(row.key, known);
     }
     known.row = row;
-    this.#columns.forEach(({ value, draw = String }, index) => {
+    this.#columns.forEach(({ value, draw }, index) => {
       const found = value(row);
       if (index in known.values && same(known.values[index], found)) return;
       known.values[index] = found;
       // Listeners in a cell that is not drawn again must see the row as it is then.
-      const content = draw(found, () => known.row);
+      const content = draw ? draw(found, () => known.row) : String(found);
       known.cells[index].replaceChildren(
         ...[content]
           .flat(Infinity)

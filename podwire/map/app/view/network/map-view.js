@@ -27,7 +27,7 @@ import { zoomButton } from "./zoom.js";
 
 /**
  * @typedef {object} Cluster The connection to a running cluster, which a saved replay lacks.
- * @property {ReturnType<import("../probe.js").probePanel>} probe
+ * @property {ReturnType<typeof import("../probe.js").probePanel>} probe
  * @property {{element: HTMLElement, update: Function}} packets
  * @property {HTMLElement} outcome
  * @property {() => {connection: import("./toolbar.js").Connection, warning: string}} health

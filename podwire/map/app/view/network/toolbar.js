@@ -13,7 +13,7 @@ const STATES = {
   replay: ["busy", "Replay"],
 };
 
-/** @typedef {keyof STATES} Connection */
+/** @typedef {keyof typeof STATES} Connection */
 
 /** @param {(layer: string) => void} onToggle */
 export function toolbarView(onToggle) {
