@@ -43,7 +43,7 @@ def compile_in_place(
         except (OSError, subprocess.SubprocessError) as error:
             report(
                 f"cannot compile for the browser: {error}; the site works, but starts more slowly "
-                "than one exported with Node.js 20 or newer"
+                "than one exported with Node.js 26 or newer"
             )
             return False
         checked_file.write(cache, marshal.dumps({key: known[key] for key in keys}, _FORMAT))

@@ -42,10 +42,10 @@ PINS: Final = {
         "c8f774af92fa229106aaf4e7bbb7d46f57c749b2a38d02edb9956c2d245899fe",
     ),
     "re2js": Pin(
-        "2.12.0",
-        "sha512-8S7gr9MkhrcdWTW90sQ/Qr9tpe2yljKXRyLznvrTAjxyz1oa3ZJ21el3Sjiyt9noQ7C9AZnvsKsvACW8"
-        "WOyGEw==",
-        "7bd7489ed355b62de48d7c4fd3b18558051da6cde0179c13e3d58f210bf87214",
+        "2.14.0",
+        "sha512-RvwLTkegIVdPRHaloIUqWqrT68w1k0Yf3entjXf8r4XX3Pnn6t2jOpp8K0CEEvTDyMFWPHuCPmo0YeQ3"
+        "dyvJXA==",
+        "186a5f145f99bc148cbed2e425ba6176d25f4df0263bb9b47a46b22cff4b9fdf",
     ),
     "jq-wasm": Pin(
         "3.0.0-jq-1.8.2",
