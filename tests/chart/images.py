@@ -26,6 +26,8 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+# The directory of the peers that fetch.sh installs it in.
+PYTHON: Final = "python-3.15"
 PREFIX: Final = "opt/podwire/venv"
 PACKAGES: Final = f"{PREFIX}/lib/python3.15/site-packages"
 UNUSED: Final = re.compile(rf"{PREFIX}/(include|share|conda-meta|lib/(tcl|tk|libicu|.*\.a$))")
@@ -86,7 +88,7 @@ def _python_layer(peers: Path, work: Path) -> Path:
     cached = peers / f"image-layer-{_digest(lock)[:12]}.tar"
     if not cached.exists():
         _install(peers, work / "packages", "--require-hashes", "-r", str(lock))
-        trees = {".": peers / "image-base", PREFIX: peers / "python-3.15", PACKAGES: work / "packages"}
+        trees = {".": peers / "image-base", PREFIX: peers / PYTHON, PACKAGES: work / "packages"}
         _pack(cached.with_suffix(".partial"), trees).rename(cached)
     return cached
 
@@ -103,7 +105,7 @@ def _podwire_layer(peers: Path, work: Path) -> Path:
 
 
 def _install(peers: Path, target: Path, *what: str) -> None:
-    pip = [str(peers / "python-3.15/bin/python3"), "-m", "pip", "install", "--quiet"]
+    pip = [str(peers / PYTHON / "bin/python3"), "-m", "pip", "install", "--quiet"]
     options = ["--disable-pip-version-check", "--root-user-action=ignore", f"--target={target}"]
     subprocess.run([*pip, *options, *what], check=True)
 
