@@ -32,6 +32,11 @@ RUN if ls ./*.crt >/dev/null 2>&1; then \
  && venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements.lock \
  && sed -E '/^(ast-serialize|librt|mypy|setuptools)==/,/[^\\]$/d' requirements-build.lock >pure.lock \
  && venv/bin/pip --python tools install --no-cache-dir --disable-pip-version-check --no-compile --require-hashes -r pure.lock
+# orjson speeds up JSON, but its wheels need glibc 2.39.
+COPY locks/requirements-image.lock ./
+RUN printf 'glibc 2.39\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort -CV || exit 0; \
+    [ ! -e authorities.pem ] || export PIP_CERT=$PWD/authorities.pem; \
+    venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements-image.lock
 ARG PACKET_PATH=compiled
 RUN case "$PACKET_PATH" in \
       pure) exit 0 ;; \

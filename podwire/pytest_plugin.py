@@ -1,8 +1,8 @@
 """The pytest plugin's hooks and fixtures; see docs/testing.md.  Its logic is in testing/plugin.
 
 pytest loads this module in every run where Podwire is installed.  It and the modules that it
-imports at the top therefore import the rest of Podwire lazily, and need only pytest 6.2.5 and
-pluggy 0.13, the oldest that run on Python 3.11.  That pluggy has only the ``hookwrapper`` style.
+imports at the top therefore import the rest of Podwire lazily, and need only pytest 7.3.2 and
+pluggy 0.13, the oldest that run on Python 3.15.  That pluggy has only the ``hookwrapper`` style.
 
 PYTEST_DONT_REWRITE: without this marker, a second ``pytest.main`` in one process warns about it.
 """

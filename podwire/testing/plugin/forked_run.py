@@ -15,7 +15,6 @@ import warnings
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 import pytest
-from _pytest.runner import CallInfo  # pytest 6 does not export it
 
 from podwire.emulator.base.user_warnings import PodwireWarning
 from podwire.testing.instances.errors import failure_of, skip_to_users_code
@@ -105,12 +104,12 @@ class ForkedRun:
             self._unexpected_pass = report
         return bool(report.passed)
 
-    def _call(self, when: Any, hook: Callable[[], object]) -> CallInfo[object]:
+    def _call(self, when: Any, hook: Callable[[], object]) -> pytest.CallInfo[object]:
         """Execute the hook of a phase."""
-        return CallInfo.from_call(hook, when)
+        return pytest.CallInfo.from_call(hook, when)
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-    def pytest_runtest_makereport(self, call: CallInfo[None]) -> Generator[None]:
+    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None]:
         """Keep the exception, which a report lacks, after all other plugins have seen it."""
         yield
         self._latest_error = None if call.excinfo is None else call.excinfo.value

@@ -91,7 +91,7 @@ def files_of_marker(item: pytest.Item, settings: Settings) -> list[ReplayFile]:
     start = item.config.invocation_params.dir
     files = []
     for given in settings.options.get("replay", ()):
-        path = _module_of(item).parent / given
+        path = item.path.parent / given
         if not path.exists() and (start / given).exists():
             path = start / given
         try:
@@ -105,11 +105,6 @@ def files_of_marker(item: pytest.Item, settings: Settings) -> list[ReplayFile]:
             )
         files.append(ReplayFile(os.path.relpath(path, start), replay))
     return files
-
-
-def _module_of(item: pytest.Item) -> Path:
-    # pytest 6 has no ``path``.
-    return Path(getattr(item, "path", None) or item.fspath)
 
 
 def select(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -286,7 +281,7 @@ def _section(item: pytest.Item, report: Any, run: Replay, file: ReplayFile | Non
     if run.steps:
         text += f"{schedule_text(run.steps[-MAX_SHOWN_FAULTS:])}\n"
 
-    module = os.path.relpath(_module_of(item), item.config.invocation_params.dir)
+    module = os.path.relpath(item.path, item.config.invocation_params.dir)
     test = f"{module}::{id_of_test(item).partition('::')[2]}"
     if file is not None and file.is_exact:
         path = file.name

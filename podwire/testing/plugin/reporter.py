@@ -67,9 +67,8 @@ class Reporter:
             return ""
         stem = re.sub(r"[^A-Za-z0-9_]+", "-", self._item.name).strip("-")[:MAX_NAME]
         name = f"{stem}-{hashlib.sha256(test.encode()).hexdigest()[:8]}.txt"
-        make_folder = getattr(cache, "mkdir", None) or cache.makedir  # pytest 6
         try:
-            path = Path(make_folder("podwire-messages"), name)
+            path = Path(cache.mkdir("podwire-messages"), name)
             write_output_file(path, f"{text}\n".encode(), private=True)
         except OSError:  # a read-only checkout
             return ""

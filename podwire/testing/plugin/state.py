@@ -1,18 +1,17 @@
 """What the plugin remembers between its hooks: one object for pytest's run, and one for each test.
 
-pytest's config owns the ``RunState``, and an item owns its ``TestState``.  Both are attributes of
-their owners, because pytest 6 has no ``stash``.
+The ``RunState`` is in the stash of pytest's config, and a ``TestState`` in that of its item.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+import pytest
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
-
-    import pytest
 
     from podwire.testing.cluster import Cluster
     from podwire.testing.cluster_pool import ClusterPool
@@ -24,7 +23,8 @@ if TYPE_CHECKING:
 
 # The fixtures that give a test a cluster.
 CLUSTER_FIXTURES: Final = frozenset(("podwire_cluster", "podwire_shared", "podwire_session"))
-_ATTRIBUTE: Final = "_podwire_state"
+_TEST_STATE: Final[pytest.StashKey[TestState]] = pytest.StashKey()
+_RUN_STATE: Final[pytest.StashKey[RunState]] = pytest.StashKey()
 
 
 class TestState:
@@ -76,7 +76,7 @@ class TestState:
             from podwire.testing.plugin.fixture_scopes import hand_back
 
             hand_back(self.item)
-        del vars(self.item)[_ATTRIBUTE]
+        del self.item.stash[_TEST_STATE]
 
 
 class RunState:
@@ -162,18 +162,16 @@ def cluster_watch() -> ClusterWatch | None:
 
 def state_of(item: pytest.Item) -> TestState:
     """Return the state of a test, which the first call creates."""
-    state: TestState | None = vars(item).get(_ATTRIBUTE)
-    if state is None:
-        state = vars(item)[_ATTRIBUTE] = TestState(item)
-    return state
+    if _TEST_STATE not in item.stash:
+        item.stash[_TEST_STATE] = TestState(item)
+    return item.stash[_TEST_STATE]
 
 
 def run_state(config: pytest.Config) -> RunState:
     """Return the state of pytest's run, which the first call creates."""
-    state: RunState | None = vars(config).get(_ATTRIBUTE)
-    if state is None:
-        state = vars(config)[_ATTRIBUTE] = RunState(config)
-    return state
+    if _RUN_STATE not in config.stash:
+        config.stash[_RUN_STATE] = RunState(config)
+    return config.stash[_RUN_STATE]
 
 
 def uses_cluster(node: object) -> bool:

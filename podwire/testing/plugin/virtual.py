@@ -166,9 +166,6 @@ class VirtualTest:
         __tracebackhide__ = True
         _check_backend(self.item)
         self._check_other_clusters()
-        if not hasattr(pytest, "version_tuple") and self.item.instance is not None:
-            # pytest 6 creates the instance of a test's class only after ``__init__`` has run.
-            self._test = getattr(self.item.instance, self.item.originalname)
         if inspect.iscoroutinefunction(self._test):
             self._function = self._test
             if self.simulation is None:

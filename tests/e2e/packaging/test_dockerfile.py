@@ -1,7 +1,8 @@
-"""The Dockerfile's step that provides the compiler, run by a shell with stand-in programs."""
+"""The Dockerfile's steps that depend on the base image, run by a shell with stand-in programs."""
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import sys
@@ -63,3 +64,20 @@ def test_an_unknown_packet_path_is_rejected(tmp_path: Path) -> None:
 
 def test_the_default_target_is_the_runtime_image() -> None:
     assert LINES[-1] == "FROM runtime"
+
+
+@pytest.mark.parametrize(
+    ("glibc", "is_installed"), [("2.36", False), ("2.39", True), ("2.41", True)]
+)
+def test_orjson_is_installed_if_its_wheel_runs_on_the_base(
+    tmp_path: Path, glibc: str, is_installed: bool
+) -> None:
+    programs = tmp_path / "venv/bin"
+    programs.mkdir(parents=True)
+    for name, script in {"getconf": f"echo glibc {glibc}", "pip": 'echo "$@"'}.items():
+        (programs / name).write_text(f"#!/bin/sh\n{script}\n")
+        (programs / name).chmod(0o755)
+    (step,) = (line.removeprefix("RUN ") for line in LINES if "GNU_LIBC_VERSION" in line)
+    env = {"PATH": f"{programs}:{os.environ['PATH']}"}
+    output = subprocess.check_output(["/bin/sh", "-c", step], cwd=tmp_path, env=env, text=True)
+    assert ("-r requirements-image.lock" in output) == is_installed

@@ -18,8 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.e2e
-# Old versions rewrite assertions with classes that Python has deprecated since.
-OPTIONS = ("--assert=plain", "--strict-markers")
+OPTIONS = ("--strict-markers",)
 
 UNRELATED = '''
 import unittest
@@ -107,7 +106,7 @@ def run_failing(directory: Path, source: str) -> str:
 
 def test_a_run_that_does_not_use_it_is_unchanged(tmp_path: Path) -> None:
     (tmp_path / "test_unrelated.py").write_text(UNRELATED)
-    # Python 3.12 warns that old versions lack a method for unittest.
+    # Python warns that old versions lack a method for unittest.
     warnings = ("-W", "error", "-W", "ignore:TestResult has no addDuration")
     command = [sys.executable, "-m", "pytest", *PODWIRE, *OPTIONS, *warnings, "--doctest-modules"]
     env = environment(tmp_path)
