@@ -6,7 +6,6 @@ when it needs root or a program that is not installed.
 
 from __future__ import annotations
 
-import fnmatch
 import os
 from typing import TYPE_CHECKING, Final
 
@@ -16,11 +15,6 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
 VARIABLE: Final = "PODWIRE_TEST_SKIPS"
-# Patterns of the tests that may skip in CI too, each with its reason.
-EXPECTED: Final = {
-    "*::test_a_node_with_a_pod_takes_less_than_8_mb": "Python 3.11 has no immortal objects",
-    "*/test_fast_json.py::*_as_by_orjson": "orjson is not installed with Python 3.15",
-}
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -47,8 +41,7 @@ def _checked[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) 
     # pytest also reports an expected failure as skipped.
     if not report.skipped or hasattr(report, "wasxfail"):
         return report
-    if not any(fnmatch.fnmatchcase(report.nodeid, pattern) for pattern in EXPECTED):
-        *_, reason = report.longrepr
-        report.outcome = "failed"
-        report.longrepr = f"{reason}\nProvide what it needs, or list it in tests/support/skips.py."
+    *_, reason = report.longrepr
+    report.outcome = "failed"
+    report.longrepr = f"{reason}\nProvide what it needs in .ci/install-peers."
     return report

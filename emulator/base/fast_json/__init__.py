@@ -1,7 +1,6 @@
 """Strict, compact JSON with orjson's interface, from orjson or else the standard library.
 
-A browser has no orjson, and Podwire does not require it on Python 3.15, where its wheels need
-glibc 2.39, which Debian 12 lacks.
+orjson is optional: a browser has none, and its wheels need glibc 2.39, which Debian 12 lacks.
 """
 
 from __future__ import annotations
