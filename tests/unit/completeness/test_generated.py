@@ -81,7 +81,7 @@ def test_the_api_reference_describes_every_public_member(files: dict[str, str], 
             assert f"| `{name}: " in section(page, f"podwire.{cls.__name__}")
         else:
             signature, _, text = section(page, f"{cls.__name__}.{name}").partition("\n```\n")
-            assert f"def {name}(" in signature
+            assert re.search(rf"def {name}(\[\w+\])?\(", signature)
             assert text.strip(), f"{cls.__name__}.{name} has no docstring"
 
 
