@@ -1,8 +1,7 @@
 """The pytest plugin's hooks and fixtures; see docs/testing.md.  Its logic is in testing/plugin.
 
 pytest loads this module in every run where Podwire is installed.  It and the modules that it
-imports at the top therefore import the rest of Podwire lazily, and need only pytest 7.3.2 and
-pluggy 0.13, the oldest that run on Python 3.15.  That pluggy has only the ``hookwrapper`` style.
+imports at the top therefore import the rest of Podwire lazily, and need only pytest 8.2.
 
 PYTEST_DONT_REWRITE: without this marker, a second ``pytest.main`` in one process warns about it.
 """
@@ -159,7 +158,7 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
 
     Markers of the module, class, test and parameter are merged, and the most specific one takes
     precedence.  Mappings in place of a cluster file are merged field by field.  The fixtures also
-    work with pytest-asyncio 0.19 and newer, anyio and pytest-xdist.
+    work with pytest-asyncio 1.0 and newer, anyio and pytest-xdist.
 
     While a test runs, the plugin starts the next cluster and stops the previous one.  Clusters have
     separate names, tokens and keys, but those of one process and ``PODWIRE_HOME`` share a

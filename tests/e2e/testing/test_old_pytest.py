@@ -106,9 +106,7 @@ def run_failing(directory: Path, source: str) -> str:
 
 def test_a_run_that_does_not_use_it_is_unchanged(tmp_path: Path) -> None:
     (tmp_path / "test_unrelated.py").write_text(UNRELATED)
-    # Python warns that old versions lack a method for unittest.
-    warnings = ("-W", "error", "-W", "ignore:TestResult has no addDuration")
-    command = [sys.executable, "-m", "pytest", *PODWIRE, *OPTIONS, *warnings, "--doctest-modules"]
+    command = [sys.executable, "-m", "pytest", *PODWIRE, *OPTIONS, "-Werror", "--doctest-modules"]
     env = environment(tmp_path)
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr

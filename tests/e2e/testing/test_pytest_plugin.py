@@ -33,14 +33,7 @@ def test_tests_that_share_a_cluster_do_not_see_each_other(tmp_path: Path) -> Non
                 import unittest
 
                 import pytest
-                import pytest_asyncio
                 from podwire.emulator.kube.client.errors import ApiError
-
-                # These versions leave a new event loop behind, which any asyncio.run() drops.
-                if pytest_asyncio.__version__.startswith("0."):
-                    pytestmark = pytest.mark.filterwarnings(
-                        "ignore:unclosed (event loop|<socket.* family=1,):ResourceWarning"
-                    )
 
                 OBJECTS = '''
                 apiVersion: v1
