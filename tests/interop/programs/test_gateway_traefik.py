@@ -52,6 +52,23 @@ pytestmark = [
 CLASSES = ("podwire", "traefik")
 PORT, WILD_PORT = 8000, 8001
 DEADLINE_S = 90
+TRAEFIK_ACCOUNT = """\
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: traefik}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: traefik}
+rules:
+  - {apiGroups: [""], resources: [configmaps, namespaces, secrets, services], verbs: [list, watch]}
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: ["*"], verbs: [get, list, watch, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: traefik}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: traefik}
+subjects: [{kind: ServiceAccount, name: traefik, namespace: default}]
+"""
 
 
 def both(key: str, *rules: Object, host: str = "", section: str = "any") -> dict[str, Object]:
@@ -265,6 +282,7 @@ async def test_responses_and_conditions_equal_traefiks(generated: int) -> None:
         f"--entrypoints.wild.address=:{WILD_PORT}",
     ]
     async with Cluster(nodes=1) as cluster:
+        await cluster.apply(TRAEFIK_ACCOUNT)
         await cluster.apply(
             [
                 definition("GRPCRoute", "grpcroutes"),
@@ -282,7 +300,7 @@ async def test_responses_and_conditions_equal_traefiks(generated: int) -> None:
             await cluster.wait(f"service/{name}")
         await cluster.wait("service/far", namespace="kube-public")
         async with (
-            cluster.run(argv, name="traefik", port=PORT, stdout=DEVNULL),
+            cluster.run(argv, name="traefik", port=PORT, service_account="traefik", stdout=DEVNULL),
             cluster.session() as http,
         ):
             await agreed(lambda name: conditions(cluster, name, routes))
