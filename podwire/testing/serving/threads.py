@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.abandoned_threads import make_abandonable
+from podwire.testing.instances.anyio_workers import reject_shared_worker
 from podwire.testing.instances.errors import has_users_assertion
 from podwire.testing.instances.instance import (
     CURRENT,
@@ -76,6 +77,7 @@ def _start(start: Hook, thread: Any) -> None:
         kr8s_clients.start_shared_thread(start, thread)
         return
     if CURRENT.get() is not None:
+        reject_shared_worker(thread)
         _move_into_pod(thread)
     make_abandonable(thread)  # also outside pods, where the threads of their pools start
     start(thread)

@@ -15,6 +15,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.testing.instances.anyio_workers import reject_shared_worker
 from podwire.testing.instances.holdings import THREAD_HOLDINGS
 from podwire.testing.instances.instance import CURRENT
 from podwire.testing.instances.thread_exit import (
@@ -185,6 +186,7 @@ def _start(real: Any, thread: threading.Thread) -> None:
     if simulation is None or thread.ident is not None:
         real(thread)
         return
+    reject_shared_worker(thread)
     if not simulation.threads.is_used:
         simulation.until_closed.enter_context(WAITS.installed())
     simulation.threads.adopt(thread, real)
