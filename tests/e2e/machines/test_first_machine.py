@@ -193,6 +193,7 @@ def test_ctrl_c_keeps_the_parts_of_a_resumed_cluster() -> None:
         with resumed_and_interrupted(a, "up"):
             pass
         a.podwire("start")
+        wait_for("b to reconnect", lambda: not any(each["lost"] for each in b.status()["machines"]))
         wait_for("b's node to reach a's", lambda: reaches(b, "node-1", "node-0"))
 
         # Members dial every few seconds, so "down" can come before b has reconnected.
