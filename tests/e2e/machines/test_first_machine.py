@@ -217,5 +217,5 @@ def test_ctrl_c_keeps_the_part_of_a_resumed_member() -> None:
         assert join(b, a, "--nodes", "1").code == 0
         with resumed_and_interrupted(b, "machines", "join", a.ip):
             pass
-        b.podwire("up", "--detach")
+        b.subcommand("up", "--detach")
         assert nodes_of(b, "b") == ["node-0"]
