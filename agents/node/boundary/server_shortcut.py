@@ -79,7 +79,7 @@ class ServerShortcut:
 
     def relay(self, emulated: asyncio.Transport, direct: asyncio.Transport) -> None:
         """Join the relay's end of a connection to the host's socket."""
-        self._boundary.relays.splice(emulated, direct, "relay of a moved connection")
+        self._boundary.take_over(emulated, direct)
 
 
 class _Direct(MovableTransport):
