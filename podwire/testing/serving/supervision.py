@@ -59,6 +59,8 @@ class ProgramRecord:
         # Whether its pod was deleted or the test has stopped it, so that it need not recover.
         self.is_removed = False
         self.will_restart = True
+        # When a wait for its recovery last found no exit to recover from.
+        self.seen_healthy_at = -math.inf
         self.output = ""
 
     def refresh(self, *, is_in_block: bool) -> None:
@@ -118,7 +120,10 @@ class Watch:
             expected=self._expected,
             awaited_at=self._supervision.known_exits.awaited_at(record.uid),
         )
-        return exits._replace(unrecovered=[]) if record.is_removed else exits
+        # A host program can exit between that wait and the block's end, too late to restart.
+        is_too_late = self.ended_at - record.seen_healthy_at <= TEARDOWN_GAP_S
+        is_excused = record.is_removed or (is_too_late and record.will_restart)
+        return exits._replace(unrecovered=[]) if is_excused else exits
 
     def end(self, at: float) -> None:
         """Ignore the exits after a time, because a teardown has begun."""
@@ -181,6 +186,7 @@ class Watch:
 
         def may_recover(record: ProgramRecord) -> bool:
             unexcused, unrecovered = self.exits(record)
+            record.seen_healthy_at = -math.inf if unrecovered else self.loop.time()
             if unrecovered and self._is_caused_by_failure(record, unrecovered[0]):
                 return False
             waited_s = self.loop.time() - began_at
