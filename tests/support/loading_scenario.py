@@ -24,7 +24,6 @@ UNNEEDED = {
     *(f"podwire.agents.{name}" for name in ("bird", "calico", "gossip", "weave")),
     *(f"podwire.{name}" for name in ("apps", "cli", "diagnosis", "map")),
     "podwire.agents.metallb.daemon",
-    "podwire.agents.networkpolicy.core.policies",
     "podwire.cluster.multihost",
     "podwire.emulator.host.oci.client",
     "podwire.emulator.kube.apimachinery.cel.program",
