@@ -13,8 +13,8 @@ from podwire.testing.instances.instance import CURRENT, rejection
 
 PROBLEM: Final = (
     "anyio 4.17 and later share their worker threads within a process, so anyio.to_thread, which "
-    "also runs the synchronous handlers of Starlette and FastAPI, works neither in served code nor "
-    "in virtual time: pip install 'anyio<4.17', or start the program with run()"
+    "kr8s and the synchronous handlers of Starlette and FastAPI use, works neither in served code "
+    "nor in virtual time: pip install 'anyio<4.17', or start the program with run()"
 )
 
 
