@@ -199,11 +199,12 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
     first = {"node": "node-1", "peerIP": "172.17.4.201"}
     await apply("BGPPeer", "to-0", **first, asNumber=64512, password=present)
     await apply("BGPPeer", "to-1", **second, asNumber=64512, password=absent)
-    # Simulated sockets have no MD5 signatures, so the session works until it is shut down.
+    # Only node-1 signs its segments, so the session is down.
+    assert "Established" not in await sh(cluster, "node-1", "birdc show protocols")
+    causes = {each.kind: each.cause for each in await cluster.diagnose()}
+    assert "no Secret kube-system/gone" in causes["no-bgp-password"]
+    await apply("BGPPeer", "to-1", **second, asNumber=64512, password=present)
     assert await cluster.diagnose() == []
-    await sh(cluster, "node-1", "birdc disable Node_172_17_4_201")
-    await asyncio.sleep(1)
-    await only_finding(cluster, "no Secret kube-system/gone")
 
 
 @pytest.mark.podwire(time="virtual", network="gossip")
