@@ -200,7 +200,10 @@ def test_separate_components_are_listed_and_accept_no_other_version(
                 with service.running("ui", "--published=127.0.0.1:6480"):
                     screen = room / "ui.screen"
                     wait_for("the map waits", lambda: f"waiting: {message}" in screen.read_text())
-        with new.running(*plane.split()), new.running(*node.split()):
+        with new.running(*plane.split()), contextlib.ExitStack() as nodes:
+            # With a node already running, the control plane would find the old etcd and exit.
+            wait_for("it is ready", lambda: new.attempt("status", "controlplane").code == 0)
+            nodes.enter_context(new.running(*node.split()))
             wait_for("the components are up", lambda: is_up(new))
             if release == LAST:  # 0.4.0 stored no record of its etcd
                 check_rejected(new, message, "hang etcd")
