@@ -1,8 +1,8 @@
 """Creates the default roles and bindings, and repairs them at each start.
 
-As upstream's start hook does: what is missing is added, what users added stays, and objects without
-the annotation that allows it are left alone.  The defaults are valid and complete, so they bypass
-the write pipeline, and share a few transactions.
+As upstream's start hook does: what is missing is added, what users added stays, and objects whose
+annotation forbids it are left alone.  The defaults are valid and complete, so they bypass the write
+pipeline, and share a few transactions.
 Source: k8s.io/kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """
 
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.rbac.core import permissive
 from podwire.agents.apiserver.rbac.core.defaults import (
+    AUTOUPDATE,
     account_objects,
     default_objects,
     repaired,
@@ -26,7 +27,7 @@ from podwire.emulator.kube.apimachinery.kinds.rbac.clusterrolebinding import (
 from podwire.emulator.kube.apimachinery.kinds.rbac.role import KIND as ROLE
 from podwire.emulator.kube.apimachinery.kinds.rbac.rolebinding import KIND as ROLE_BINDING
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
-from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json
+from podwire.emulator.kube.apimachinery.objects import copy_json, dig, dump_json
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
@@ -36,8 +37,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# Keys in one transaction; etcd allows 128 operations by default (--max-txn-ops).
-MAX_TOGETHER: Final = 128
+# Keys in one transaction; below etcd's limit of 128 (--max-txn-ops), as its client adds a condition.
+MAX_TOGETHER: Final = 100
 # The directory and name of a key that every cluster has whose API server has authorized requests.
 # Unlike the default roles, no client can delete it.
 _MARK: Final = ("podwire", "rbac")
@@ -72,12 +73,19 @@ async def create_defaults(objects: Objects, config: ApiServerConfig, log: loggin
         resource, metadata = _RESOURCES[obj["kind"]], obj["metadata"]
         namespace, name = metadata.get("namespace", ""), metadata["name"]
         found = objects.peek(resource, namespace, name)
-        if found is None:
-            metadata = {**metadata, "uid": new_uid(objects.rng), "creationTimestamp": created_at}
-            key = object_key(resource.directory, namespace, name)
-            missing.append((key, dump_json({**obj, "metadata": metadata})))
-        elif repaired(found, obj) is not None:
-            await objects.modify(resource, namespace, name, functools.partial(_repair, obj))
+        if found is not None:
+            # A pod network's manifest may have replaced the role of its daemons.
+            is_ours = dig(found, "metadata", "annotations", AUTOUPDATE) == "true"
+            wanted = repaired(found, obj) if is_ours or name not in config.accounts else None
+            if wanted is None:
+                continue
+            if wanted is not obj:
+                await objects.modify(resource, namespace, name, functools.partial(_repair, obj))
+                continue
+            await objects.writer.remove(resource, namespace, found)
+        metadata = {**metadata, "uid": new_uid(objects.rng), "creationTimestamp": created_at}
+        key = object_key(resource.directory, namespace, name)
+        missing.append((key, dump_json({**obj, "metadata": metadata})))
     for begin in range(0, len(missing), MAX_TOGETHER):
         written = await objects.store.create_all(missing[begin : begin + MAX_TOGETHER])
         if written.done:  # otherwise, an attempt whose response was lost has written them

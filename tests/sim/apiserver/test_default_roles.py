@@ -60,6 +60,17 @@ async def test_deleting_all_roles_and_bindings_opens_nothing(tmp_path: Path) -> 
     assert not await is_permissive(tmp_path, store, None)
 
 
+@pytest.mark.slow
+async def test_a_default_binding_to_another_role_is_replaced(tmp_path: Path) -> None:
+    store, key = MemoryStore(), b"/registry/clusterrolebindings/cluster-admin"
+    default = next(each for each in default_objects() if "roleRef" in each)
+    changed = {**default, "roleRef": {**default["roleRef"], "name": "view"}}
+    changed["metadata"] = {"name": "cluster-admin", "uid": "1"}
+    await store.create(key, json.dumps(changed).encode())
+    async with api_server(tmp_path, store, rbac=True):
+        assert json.loads(store.data[key].value)["roleRef"]["name"] == "cluster-admin"
+
+
 def test_the_aggregated_roles_need_no_write_of_their_controller() -> None:
     roles = [each for each in default_objects() if each["kind"] == "ClusterRole"]
     aggregated = [each for each in roles if "aggregationRule" in each]

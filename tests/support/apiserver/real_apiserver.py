@@ -97,10 +97,14 @@ def command(
 
 
 @contextlib.contextmanager
-def real_api_server(directory: Path, ip_family: str = "ipv4") -> Iterator[Client]:
+def real_api_server(
+    directory: Path, ip_family: str = "ipv4", *, rbac: bool = False
+) -> Iterator[Client]:
     """Run kube-apiserver with its defaults and the Service ranges of ``api_server``."""
     pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
     argv, log = command(directory, pki, port, etcd, ip_family), directory / "kube-apiserver.log"
+    if rbac:
+        argv.append("--authorization-mode=Node,RBAC")
     with contextlib.ExitStack() as stack:
         stack.callback(etcd.kill)
         etcd.start()

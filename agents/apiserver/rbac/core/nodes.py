@@ -12,7 +12,7 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, selected
-from podwire.agents.apiserver.rbac.core.defaults import NODE_RULES
+from podwire.agents.apiserver.rbac.core.defaults import node_rules
 from podwire.agents.apiserver.rbac.core.policy import Decision
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 
@@ -132,6 +132,8 @@ def decide_for_node(node: str, attributes: Attributes, pods: NodePods) -> Decisi
             reason = "can only get individual resources of this type"
         case "", "persistentvolumeclaims":
             reason = _unrelated(node, attributes, pods)
+        case "", "serviceaccounts" if verb == "get" and not subresource:
+            reason = _unrelated(node, attributes, pods)
         case "", "serviceaccounts" if verb != "create" or not name:
             reason = "can only create tokens for individual service accounts"
         case "", "serviceaccounts":
@@ -140,6 +142,10 @@ def decide_for_node(node: str, attributes: Attributes, pods: NodePods) -> Decisi
             reason = f'can only access leases in the "{_LEASES}" system namespace'
         case "coordination.k8s.io", "leases" if verb != "create" and name != node:
             reason = "can only access node lease with the same name as the requesting node"
+        case "storage.k8s.io", "csinodes" if verb != "create" and name != node:
+            reason = "can only access CSINode with the same name as the requesting node"
+        case ("storage.k8s.io", "volumeattachments") | ("resource.k8s.io", _):
+            reason = _unrelated(node, attributes, pods)
         case "", "nodes" if verb in ("get", "list", "watch") and name != node:
             what = f"'{name}'" if name else "all nodes"
             reason = f"node '{node}' cannot read {what}, only its own Node object"
@@ -156,7 +162,7 @@ def decide_for_node(node: str, attributes: Attributes, pods: NodePods) -> Decisi
 @functools.lru_cache(_MAX_REMEMBERED)
 def _by_node_rules(verb: str, group: str, resource: str, subresource: str) -> Decision:
     attributes = Attributes(verb, group, resource, subresource)
-    return Decision(any(rule.allows(attributes) for rule in NODE_RULES))
+    return Decision(any(rule.allows(attributes) for rule in node_rules()))
 
 
 def _unrelated(node: str, attributes: Attributes, pods: NodePods) -> str:

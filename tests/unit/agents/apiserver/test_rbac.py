@@ -10,6 +10,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import (
+    AUTOUPDATE,
     default_objects,
     repaired,
 )
@@ -284,7 +285,13 @@ def test_default_roles_are_restored_but_additions_are_kept() -> None:
     assert found is not None
     assert found["rules"][0] == own
     assert repaired(found, default) is None
-    assert repaired({**default, "rules": [], "metadata": {"name": "x"}}, default) is None
+    protected = {"name": "x", "annotations": {AUTOUPDATE: "false"}}
+    assert repaired({**default, "rules": [], "metadata": protected}, default) is None
+    assert repaired({**default, "metadata": {"name": "system:discovery"}}, default) == default
+    assert repaired({**default, "aggregationRule": {}}, default) == default
+    view = roles["view"]
+    assert repaired({**view, "aggregationRule": None}, view) == view
+    assert [each for each in default_objects() if repaired(each, each)] == []
     bound = bindings["cluster-admin"]
     more = {**bound, "subjects": [user("jane")]}
     assert repaired(more, bound) == {**bound, "subjects": [user("jane"), *bound["subjects"]]}
