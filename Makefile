@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
   test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks \
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
-  soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record differential conformance upstream clients \
+  soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record request-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots terminal-picture animation lesson-picture \
   bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
@@ -359,6 +359,11 @@ component-judge: setup ## Test separate components under faults [SEEDS=0:5] [DRI
 differential: SEEDS ?= 0:40
 differential: setup ## Compare the built-in control plane with the real one [SEEDS=0:40]
 	$(BIN)/python -m tests.generated.differential --seeds $(SEEDS) $(if $(SCENARIOS),--scenarios $(SCENARIOS))
+
+# The built-in API server compared with the real one, in about a minute.
+request-judge: SEEDS ?= 0:1000
+request-judge: setup ## Compare generated requests with the real API server [SEEDS=0:1000]
+	$(BIN)/python -m tests.generated.requests --seeds $(SEEDS)
 
 # Pods, Services and DNS in virtual time, compared with the stored outcomes of real nodes.
 KUBELET_JUDGE = status=0; set -f; for suite in $(or $(SUITES),pods services); do \

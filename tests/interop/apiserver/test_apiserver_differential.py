@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import itertools
-import threading
-from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -14,15 +11,14 @@ import yaml
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences
-from tests.support.apiserver.api_servers import SERVICE_RANGES, api_server
+from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences, our_api_server
+from tests.support.apiserver.api_servers import SERVICE_RANGES
 from tests.support.apiserver.network_objects import NAME, OBJECTS
-from tests.support.apiserver.real_apiserver import START_S, Client, real_api_server, why_missing
+from tests.support.apiserver.real_apiserver import Client, real_api_server, why_missing
 from tests.support.effort import examples
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(why_missing()), reason=why_missing())]
 
@@ -188,27 +184,6 @@ AHEAD = {
     "admissionregistration.k8s.io/v1 mutatingadmissionpolicies",
     "admissionregistration.k8s.io/v1 mutatingadmissionpolicybindings",
 }
-
-
-@contextlib.contextmanager
-def our_api_server(directory: Path, ip_family: str) -> Iterator[Client]:
-    """In a thread, as Hypothesis runs synchronous tests."""
-    started: Future[Client] = Future()
-    done = threading.Event()
-
-    async def serve() -> None:
-        async with api_server(directory, ip_family=ip_family) as server:
-            started.set_result(Client(server.port, server.pki.ca))
-            await asyncio.to_thread(done.wait)
-
-    thread = threading.Thread(target=lambda: asyncio.run(serve()))
-    thread.start()
-    try:
-        with contextlib.closing(started.result(START_S)) as client:
-            yield client
-    finally:
-        done.set()
-        thread.join()
 
 
 @contextlib.contextmanager

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import copy
+import threading
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from tests.support.apiserver.api_servers import api_server
+from tests.support.apiserver.real_apiserver import START_S, Client
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
-    from tests.support.apiserver.real_apiserver import Client, Response
+    from tests.support.apiserver.real_apiserver import Response
 
 Obj = dict[str, Any]
 
@@ -39,6 +47,27 @@ _DISAMBIGUATED: Final = {
     "::ffff:10.1.0.0/112": "10.1.0.0/16",
 }
 _ALLOCATED: Final = "<allocated>"
+
+
+@contextlib.contextmanager
+def our_api_server(directory: Path, ip_family: str = "ipv4", **settings: Any) -> Iterator[Client]:
+    """Run ``api_server`` in a thread, for synchronous tests."""
+    started: Future[Client] = Future()
+    done = threading.Event()
+
+    async def serve() -> None:
+        async with api_server(directory, ip_family=ip_family, **settings) as server:
+            started.set_result(Client(server.port, server.pki.ca))
+            await asyncio.to_thread(done.wait)
+
+    thread = threading.Thread(target=lambda: asyncio.run(serve()))
+    thread.start()
+    try:
+        with contextlib.closing(started.result(START_S)) as client:
+            yield client
+    finally:
+        done.set()
+        thread.join()
 
 
 class Servers(NamedTuple):

@@ -410,8 +410,7 @@ async def api_server(
         advertise_port=6443,
         kubelet_token=KUBELET_TOKEN,
         kubelet_ca=pki.ca,
-        tokens={TOKEN: UserInfo("tester", ("system:masters",))},
-        **settings,
+        **({"tokens": {TOKEN: UserInfo("tester", ("system:masters",))}} | settings),
     )
     log = logging.getLogger("apiserver")
     env = RoleEnv(clock or real_clock(), random.Random(1), log, lambda _: ready.set())

@@ -18,12 +18,14 @@ from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import wait_for
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from tests.support.apiserver.api_servers import Pki
 
 BINARY: Final = CACHE / "podwire-test-peers/kubernetes-server/bin/kube-apiserver"
-ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD", "")
+ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD") or str(
+    CACHE / "podwire-test-peers/etcd/usr/bin/etcd"
+)
 START_S: Final = 180
 # Well below the time after which either server closes an idle connection.
 MAX_IDLE_S: Final = 10
@@ -33,7 +35,7 @@ def why_missing() -> str:
     """The reason to skip a test, or ""."""
     if not BINARY.exists():
         return f"needs {BINARY}, from conda-forge's kubernetes-server"
-    return "" if ETCD and Path(ETCD).exists() else "needs a real etcd in PODWIRE_TEST_ETCD"
+    return "" if Path(ETCD).exists() else "needs a real etcd in PODWIRE_TEST_ETCD"
 
 
 class Response(NamedTuple):
@@ -98,13 +100,14 @@ def command(
 
 @contextlib.contextmanager
 def real_api_server(
-    directory: Path, ip_family: str = "ipv4", *, rbac: bool = False
+    directory: Path, ip_family: str = "ipv4", *, rbac: bool = False, flags: Sequence[str] = ()
 ) -> Iterator[Client]:
-    """Run kube-apiserver with its defaults and the Service ranges of ``api_server``."""
+    """Run kube-apiserver with the Service ranges of ``api_server``, and further ``flags``."""
     pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
-    argv, log = command(directory, pki, port, etcd, ip_family), directory / "kube-apiserver.log"
+    argv = [*command(directory, pki, port, etcd, ip_family), *flags]
     if rbac:
         argv.append("--authorization-mode=Node,RBAC")
+    log = directory / "kube-apiserver.log"
     with contextlib.ExitStack() as stack:
         stack.callback(etcd.kill)
         etcd.start()
