@@ -139,14 +139,12 @@ class Assembly:
         review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
         registry.add(TOKEN_REVIEW._replace(strategy=review))
         return ApiServer(
-            Rest(self.objects, config.not_emulated),
+            Rest(self.objects, gate, nodes, tokens, config.not_emulated),
             registry,
             self._definitions,
             Discovery(registry, self.aggregation, self.address),
             self.aggregation,
-            nodes,
             authenticator,
-            tokens,
             version_info(config.behavior.build),
             env.rng,
             env.log,

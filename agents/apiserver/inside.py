@@ -16,6 +16,7 @@ from podwire.agents.apiserver.handlers.watch_stream import Watcher
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.selection import Selection, select
 from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.options import ListOptions
 from podwire.emulator.kube.apimachinery.status import StatusError, expired
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.responses import WatchEvent
@@ -113,8 +114,7 @@ class _InsideClient(RestClient):
         self, resource: Resource, namespace: str, label_selector: str, field_selector: str
     ) -> Selection:
         kind = self._registry.get(resource.group, resource.version, resource.plural)
-        selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
-        return Selection.parse(kind, namespace, "", selectors)
+        return Selection.parse(kind, namespace, "", ListOptions(label_selector, field_selector))
 
     async def list(
         self,

@@ -9,23 +9,19 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import HUB_PATH, MAP_PATH, TOPOLOGY_PATH
-from podwire.agents.apiserver.handlers import health, subresources
+from podwire.agents.apiserver.handlers import health
 from podwire.agents.apiserver.handlers.batches import serve_batch
-from podwire.agents.apiserver.handlers.computed import Computed
 from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
-from podwire.agents.apiserver.handlers.metrics import Metrics
 from podwire.agents.apiserver.handlers.request_counts import Labels, RequestCounts, labels_of
 from podwire.agents.apiserver.protocol.call import Call
 from podwire.agents.apiserver.protocol.disconnects import end_disconnected
-from podwire.agents.apiserver.protocol.negotiate import accepted, add_warning, indent, respond
+from podwire.agents.apiserver.protocol.negotiate import add_warning, indent, respond
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.base.stalls import Measured, StepClock
-from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
-from podwire.emulator.kube.apimachinery.objects import sub
 from podwire.emulator.kube.apimachinery.request_size import check_url_size
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
@@ -49,22 +45,19 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.aggregation.services import Aggregation
     from podwire.agents.apiserver.authentication.authenticator import Authenticator
-    from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.config import MapFrames, TopologyEvents, UserInfo
     from podwire.agents.apiserver.handlers.discovery import Discovery
     from podwire.agents.apiserver.handlers.hubs import Hubs
     from podwire.agents.apiserver.handlers.rest import Rest
-    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.registry.crds import Definitions
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.routes import Route
 
 # A request that blocks the event loop for longer is logged.
 MAX_STALL_S: Final = 0.25
 _GET_ANYTHING: Final = {"verb": "get", "group": "*", "resource": "*"}
-_STREAMS: Final = ("log", "exec", "attach", "portforward")
-_NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 _WELL_FORMED_PATHS: Final = (
     "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3",
     "/readyz", "/version",
@@ -81,9 +74,7 @@ class ApiServer:
         definitions: Definitions,
         discovery: Discovery,
         aggregation: Aggregation,
-        nodes: NodeProxy,
         authenticator: Authenticator,
-        tokens: ServiceAccountTokens,
         version: Object,
         rng: random.Random,
         log: logging.Logger,
@@ -104,11 +95,7 @@ class ApiServer:
         self._definitions = definitions
         self._discovery = discovery
         self._aggregation = aggregation
-        self._nodes = nodes
         self._authenticator = authenticator
-        self._tokens = tokens
-        self._metrics = Metrics(rest, nodes)
-        self._computed = Computed(rest)
         self._version = version
         self._rng = rng
         self._log = log
@@ -210,6 +197,8 @@ class ApiServer:
         parts = [part for part in request.path.split("/") if part]
         if (remote := self._aggregation.owner_of(parts)) is not None:
             return await self._aggregation.serve(request.connection, user, remote)
+        if request.route is not None:
+            return await self._resource(request, user, request.route)
         match parts:
             case []:
                 self._only_get(request)
@@ -239,8 +228,6 @@ class ApiServer:
                 return self._discovery.resources(request, group, version)
             case ["openapi", version, *rest]:
                 return await self._openapi(request, version, "/".join(rest))
-            case ["api", "v1", "proxy", *rest] if self._has_old_proxy:
-                return await self._old_proxy(request, user, rest)
             case ["ui", *rest]:
                 from podwire.agents.apiserver.dashboard import files
 
@@ -266,10 +253,6 @@ class ApiServer:
                 from podwire.agents.apiserver.handlers.runs import serve_runs
 
                 return await serve_runs(request, user, self._rest.objects.runs)
-            case ["api", version, *rest]:
-                return await self._resource(request, user, "", version, rest)
-            case ["apis", group, version, *rest]:
-                return await self._resource(request, user, group, version, rest)
         raise no_such_path()
 
     async def _openapi(self, request: Request, version: str, path: str) -> web.StreamResponse:
@@ -289,33 +272,15 @@ class ApiServer:
         if request.method not in ("GET", "HEAD"):
             raise method_not_allowed()
 
-    async def _resource(
-        self,
-        request: Request,
-        user: UserInfo,
-        group: str,
-        version: str,
-        rest: list[str],
-    ) -> web.StreamResponse:
-        namespace = ""
-        in_namespace = (
-            len(rest) > 2
-            and rest[0] == "namespaces"
-            and not (len(rest) == 3 and rest[2] in _NAMESPACE_SUBRESOURCES)
-        )
-        if in_namespace:
-            namespace, rest = rest[1], rest[2:]
-        plural, name, subresource = (*rest, "", "", "")[:3]
-        if len(rest) > 3 and subresource != "proxy":
+    async def _resource(self, request: Request, user: UserInfo, route: Route) -> web.StreamResponse:
+        if route.verb == "proxy" and not self._has_old_proxy:  # ``/api/v1/proxy/``, until 2018
             raise no_such_path()
-        resource = self._registry.get(group, version, plural)
-        if bool(namespace) and not resource.namespaced:
-            raise no_such_path()
+        resource = self._registry.get(route.group, route.version, route.resource)
         resource = self._gate.resource(resource, user)
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
-        call = Call(request, user, resource, namespace, name, subresource)
-        serving = self._counts.measure(labels_of(call), self._call(call, rest[3:]))
+        call = Call(request, user, resource, route.namespace, route.name, route.subresource)
+        serving = self._counts.measure(labels_of(call, route), self._rest.serve(call, route))
         if resource.deprecation and request.wants_warnings:
             return await self._with_warning(serving, resource.deprecation)
         return await serving
@@ -331,121 +296,6 @@ class ApiServer:
         if not response.prepared:
             add_warning(response, text)
         return response
-
-    async def _call(self, call: Call, proxied_path: list[str]) -> web.StreamResponse:
-        request, resource = call.request, call.resource
-        namespace, name, subresource = call.namespace, call.name, call.subresource
-        if resource.read_only and request.method not in ("GET", "HEAD"):
-            text = f"{resource.group_resource} are read-only: {resource.read_only}"
-            raise StatusError(405, "MethodNotAllowed", text)
-        if resource.strategy.review is not None:
-            return await self._review(call, resource.strategy.review)
-        if resource is BINDING:
-            if request.method != "POST" or name or not namespace:
-                raise method_not_allowed()
-            return await subresources.binding(self._rest, call)
-        if resource.namespaced and name and not namespace:
-            raise no_such_path()
-        if (computed := self._computed.serve(call)) is not None:
-            return await computed
-        if resource.strategy.is_measured:
-            return await self._metrics.serve(call)
-        if subresource == "proxy" and resource.subresource("proxy") is not None:
-            from podwire.agents.apiserver.proxy import httpproxy
-
-            await self._connect(call)
-            return await httpproxy.serve(self._nodes, call, proxied_path)
-        if subresource:
-            return await self._subresource(call)
-        return await self._object(call) if name else await self._collection(call)
-
-    async def _connect(self, call: Call) -> None:
-        """Run admission for a connection to a pod, Service or node."""
-        known = call.resource.subresource(call.subresource)
-        assert known is not None, "the caller has looked for it"
-        options = {"kind": known.kind, "apiVersion": "v1", **call.query}
-        await self._rest.admit_subresource(call, "CONNECT", options)
-
-    async def _old_proxy(
-        self, request: Request, user: UserInfo, rest: list[str]
-    ) -> web.StreamResponse:
-        """``proxy/namespaces/NAMESPACE/services/NAME/PATH``, as until 2018; also pods and nodes."""
-        namespace = ""
-        if len(rest) > 2 and rest[0] == "namespaces":
-            namespace, rest = rest[1], rest[2:]
-        if len(rest) < 2:
-            raise no_such_path()
-        resource = self._registry.get("", "v1", rest[0])
-        if resource.subresource("proxy") is None or resource.namespaced != bool(namespace):
-            raise no_such_path()
-        from podwire.agents.apiserver.proxy import httpproxy
-
-        call = Call(request, user, resource, namespace, rest[1], "proxy")
-        return await httpproxy.serve(self._nodes, call, rest[2:])
-
-    async def _review(
-        self, call: Call, review: Callable[[Object, UserInfo], Object]
-    ) -> web.StreamResponse:
-        if call.request.method != "POST" or call.name:
-            raise method_not_allowed()
-        accepted(call.accept)  # a review is no object that a table could show
-        obj, warnings = await self._rest.read_object(call)
-        sub(obj, "metadata")["creationTimestamp"] = None
-        call.resource.strategy.set_defaults(obj)
-        obj["status"] = review(obj, call.user)
-        return respond(obj, status=201, warnings=warnings)
-
-    async def _collection(self, call: Call) -> web.StreamResponse:
-        watch = call.query.get("watch") in ("true", "1")
-        match call.request.method:
-            case "GET" | "HEAD":
-                return await (self._rest.watch(call) if watch else self._rest.collection(call))
-            case "POST" if call.namespace or not call.resource.namespaced:
-                return await self._rest.create(call)
-            case "DELETE" if "deletecollection" in call.resource.verbs and (
-                call.namespace or not call.resource.namespaced
-            ):
-                return await self._rest.delete_collection(call)
-        raise method_not_allowed()
-
-    async def _object(self, call: Call) -> web.StreamResponse:
-        match call.request.method:
-            case "GET" | "HEAD":
-                if call.query.get("watch") in ("true", "1"):
-                    return await self._rest.watch(call)
-                return await self._rest.get(call.keeping_name())
-            case "PUT":
-                return await self._rest.update(call.keeping_name())
-            case "PATCH":
-                return await self._rest.patch(call.keeping_name())
-            case "DELETE":
-                return await self._rest.delete(call.keeping_name())
-        raise method_not_allowed()
-
-    async def _subresource(self, call: Call) -> web.StreamResponse:
-        known = call.resource.subresource(call.subresource)
-        if known is None:
-            raise no_such_path()
-        method = call.request.method
-        verb = {"GET": "get", "PUT": "update", "PATCH": "patch", "POST": "create"}.get(method, "")
-        if verb not in known.verbs:
-            raise method_not_allowed()
-        if call.subresource in _STREAMS:
-            if call.subresource != "log":
-                await self._connect(call)
-            return await subresources.pod_stream(self._nodes, call)
-        match call.subresource:
-            case "scale":
-                return await subresources.scale(self._rest, call)
-            case "binding":
-                return await subresources.binding(self._rest, call)
-            case "eviction":
-                return await subresources.eviction(self._rest, call)
-            case "token":
-                return await subresources.token(self._rest, self._tokens, call)
-            case "finalize":
-                return await subresources.finalize(self._rest, call)
-        return await self._object(call)
 
 
 def _recording_user(

@@ -130,29 +130,16 @@ class AdmissionControl:
         return self._bound
 
     async def admit_subresource(
-        self, call: Call, operation: str, obj: Object, old: Object | None = None
-    ) -> RequestInfo:
-        """Run admission for a subresource with a separate kind; mutates ``obj`` in place."""
-        request_info = call.request_info(
-            "CreateOptions" if operation != "UPDATE" else "UpdateOptions"
-        )
-        if self.concerns(call.resource, call.namespace):
-            request = AdmissionRequest(
-                operation,
-                call.resource,
-                call.subresource,
-                call.namespace,
-                call.name,
-                obj,
-                old,
-                request_info,
-            )
-            patched = await self.mutate(request)
-            if patched is not None:
-                obj.clear()
-                obj |= patched
-            await self.validate(request)
-        return request_info
+        self, call: Call, info: RequestInfo, operation: str, obj: Object
+    ) -> Object:
+        """Admit the object that a client sends to a subresource, and return it as mutated."""
+        if not self.concerns(call.resource, call.namespace):
+            return obj
+        place = call.resource, call.subresource, call.namespace, call.name
+        request = AdmissionRequest(operation, *place, obj, None, info)
+        obj = await self.mutate(request) or obj
+        await self.validate(request._replace(obj=obj))
+        return obj
 
     async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Object:
         """The new object as it will be stored; StatusError if a plug-in rejects it.
@@ -189,31 +176,33 @@ class AdmissionControl:
         prepare: Callable[[Object, Object | None], Object | None],
         change: Callable[[Object], Object],
         do: Do,
+        show: Callable[[Object], Object] | None,
     ) -> Object | None:
         """A changed object as it will be stored; None if nothing changes.
 
         ``prepare`` makes it of the old one and maybe of what others want, ``change`` is what the
-        client wants, ``do`` runs such functions.
+        client wants, ``do`` runs such functions.  Plug-ins see what ``show`` returns of an object.
         """
         old = request.old or {}
+        show = show or (lambda obj: obj)
+        request = request._replace(old=show(old))
         new: Object | None = None
         invalid: errors.StatusError | None = None
         try:
             new = await do(partial(prepare, old, None))
-            request = request._replace(obj=new or old)
+            request = request._replace(obj=show(new or old))
         except errors.StatusError as error:
             if error.code != 422:
                 raise
             # As with new objects, a mutation may make it valid.
             invalid = error
-            kind = {"kind": request.resource.kind, "apiVersion": request.resource.group_version}
-            request = request._replace(obj={**await do(partial(change, copy_json(old))), **kind})
+            request = request._replace(obj=await do(partial(change, copy_json(old))))
         patched = await self.mutate(request)
         if patched is not None:
             new = await do(partial(prepare, old, patched))
         elif invalid is not None:
             raise invalid
-        await self.validate(request._replace(obj=new or old))
+        await self.validate(request._replace(obj=show(new or old)))
         return new
 
     async def mutate(self, request: AdmissionRequest) -> Object | None:

@@ -13,8 +13,9 @@ from podwire.agents.apiserver.aggregation.core.groups import (
 )
 from podwire.agents.apiserver.storage.cache import object_key
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, prepare_create
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:

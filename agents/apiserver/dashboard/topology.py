@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.emulator.base import fast_json
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.apimachinery.options import ListOptions
 from podwire.emulator.kube.apimachinery.status import bad_request, unavailable
 from podwire.emulator.net import events
 
@@ -27,10 +28,10 @@ SNAPSHOT_TIMEOUT_S: Final = 10.0
 
 def duration_s(request: Request) -> int:
     """Return how long a stream lasts; raises StatusError 400 for a bad ``timeoutSeconds``."""
-    text = request.query.get("timeoutSeconds") or "0"
-    if not (text.isascii() and text.isdigit() and len(text) < 10):
-        raise bad_request(f"timeoutSeconds: expected a number of seconds, got {text!r}")
-    return min(int(text) or MAX_STREAM_S, MAX_STREAM_S)
+    seconds = request.decode(ListOptions).timeout_seconds
+    if seconds < 0:
+        raise bad_request(f"timeoutSeconds must not be negative, got {seconds}")
+    return min(seconds or MAX_STREAM_S, MAX_STREAM_S)
 
 
 async def serve(request: Request, subscribe: TopologyEvents) -> web.StreamResponse:

@@ -23,34 +23,26 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.emulator.kube.apimachinery.options import WriteOptions
 
 # Events of one request; etcd allows 128 comparisons in a transaction, and the lock needs one.
 MAX_EVENTS = 127
 
 
-async def create_events(objects: Objects, call: Call) -> web.StreamResponse:
+async def create_events(objects: Objects, call: Call, options: WriteOptions) -> web.StreamResponse:
     """POST of ``{"items": […]}``; StatusError if one of them is wrong."""
     resource = call.resource
     if resource is not EVENT:
         raise errors.unsupported_media_type(bodies.media_type(call.request), bodies.ACCEPTED)
     data = await call.request.read()
-    found = items(bodies.decode(data, JSON, "", resource.kind), "items")
+    found = items(bodies.decode(data, JSON, resource), "items")
     if not 0 < len(found) <= MAX_EVENTS:
         raise errors.bad_request(
             f"a request must contain 1 to {MAX_EVENTS} events, got {len(found)}"
         )
-    mode = bodies.validation_mode(call.query)
-    events = [
-        bodies.check_object(
-            event,
-            kind=resource.kind,
-            group_version=resource.group_version,
-            schema=resource.schema,
-            mode=mode,
-        )[0]
-        for event in found
-    ]
-    await _store(objects, events, call.namespace, call.request_info("CreateOptions"))
+    for event in found:
+        bodies.check_object(event, resource, options.field_validation)
+    await _store(objects, found, call.namespace, call.request_info(options))
     return respond(errors.status_object("Success", code=201), status=201)
 
 
@@ -60,7 +52,8 @@ async def _store(
     """Store Events, in one transaction if possible; skip those that already exist."""
     await objects.cache.fresh()
     check_namespace(EVENT, "", namespace, objects.peek(NAMESPACE, "", namespace))
-    if not (objects.limits.has_quota(namespace) or objects.has_admission(EVENT, namespace)):
+    is_checked = objects.limits.has_quota(namespace) or objects.has_admission(EVENT, namespace)
+    if not (is_checked or request_info.dry_run):
         stored = []
         for event in events:
             prepare_create(EVENT, event, namespace=namespace, now=objects.now(), rng=objects.rng)
@@ -72,7 +65,7 @@ async def _store(
             return
     for event in events:
         try:
-            await objects.create(EVENT, event, namespace, request_info=request_info)
+            await objects.create(EVENT, event, namespace, request_info)
         except errors.StatusError as error:
             if error.reason != "AlreadyExists":
                 raise

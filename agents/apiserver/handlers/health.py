@@ -6,7 +6,7 @@ Source: k8s.io/apiserver pkg/server/healthz/healthz.go.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aiohttp import web
 
@@ -25,12 +25,19 @@ ETCD_TIMEOUT_S: Final = 2.0
 _HEADERS: Final = {"Cache-Control": "no-cache, private", "X-Content-Type-Options": "nosniff"}
 
 
+class _Options(NamedTuple):
+    exclude: tuple[str, ...] = ()
+    # Its presence counts, whatever its value.
+    verbose: str | None = None
+
+
 async def serve(request: Request, parts: list[str], store: Store) -> web.Response:
     """Answer ``/readyz`` and ``/readyz/etcd``; 500 if a check fails."""
     name, *single = parts
     if len(single) > 1 or not set(single) <= {*CHECKS}:
         return web.Response(status=404, text="404 page not found\n", headers=_HEADERS)
-    excluded = dict.fromkeys(request.query.getall("exclude", []))
+    options = request.decode(_Options)
+    excluded = dict.fromkeys(options.exclude)
     lines, failed = [], False
     for check in single or CHECKS:
         if check in excluded:
@@ -47,7 +54,7 @@ async def serve(request: Request, parts: list[str], store: Store) -> web.Respons
     if failed:
         text = "\n".join([*lines, f"{name} check failed\n"])
         return web.Response(status=500, text=text, headers=_HEADERS)
-    is_verbose = "verbose" in request.query
+    is_verbose = options.verbose is not None
     text = "\n".join([*lines, f"{name} check passed\n"]) if is_verbose else "ok"
     return web.Response(text=text, headers=_HEADERS)
 

@@ -14,11 +14,11 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from podwire.agents.apiserver.handlers.watch_stream import parse_revision
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.field_index import FieldIndexes
 from podwire.agents.apiserver.storage.selection import Selection
 from podwire.emulator.kube.apimachinery import fieldselector
+from podwire.emulator.kube.apimachinery.options import ListOptions
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 from podwire.emulator.kube.client.hub_frames import (
     MAX_CALL_BYTES,
@@ -153,7 +153,7 @@ class _Session:
         try:
             await self._server.authorize(request)
             resource = self._hubs.registry.get(*kind)
-            await self._cache.reach(parse_revision(request.query) or 0)
+            await self._cache.reach(request.decode(ListOptions).revision)
             await self._cache.fresh()
             if feed not in self._feeds:
                 self._start(Feed(*feed), resource)
@@ -167,7 +167,10 @@ class _Session:
             raise bad_request(f"{resource.plural} are not stored in {directory}")
         if len(self._feeds) >= MAX_FEEDS:
             raise StatusError(429, "TooManyRequests", f"a hub may have {MAX_FEEDS} watches")
-        bucket, selection = self._cache.bucket(directory), Selection.parse(resource, "", "", {})
+        bucket, selection = (
+            self._cache.bucket(directory),
+            Selection.parse(resource, "", "", ListOptions()),
+        )
         if field:
             if field not in fieldselector.selectable_fields(resource, {}):
                 raise bad_request(f"field label not supported: {field}")

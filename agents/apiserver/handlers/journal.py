@@ -9,7 +9,7 @@ a Unix time.
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from aiohttp import web
 
@@ -20,7 +20,7 @@ from podwire.agents.apiserver.journal.core.document import (
     version_of,
 )
 from podwire.agents.apiserver.protocol.negotiate import respond
-from podwire.emulator.kube.apimachinery.status import bad_request, method_not_allowed, status_object
+from podwire.emulator.kube.apimachinery.status import method_not_allowed, status_object
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -30,6 +30,12 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.journal.core.entries import Address
     from podwire.agents.apiserver.journal.core.log import Journal
     from podwire.agents.apiserver.protocol.request import Request
+
+
+class _Options(NamedTuple):
+    since: float = 0
+    unless: str = ""
+    limit_bytes: int | None = None
 
 
 class CurrentObjects(Protocol):
@@ -46,21 +52,21 @@ async def serve_journal(
     request: Request, user: UserInfo, journal: Journal, objects: CurrentObjects, now: float
 ) -> web.Response:
     """Serve a request that is authorized for the journal; raises StatusError."""
+    options = request.decode(_Options)
     if request.method == "DELETE":
-        since = _number(request, "since")
-        journal.forget(lambda entry: entry.time >= since)
+        journal.forget(lambda entry: entry.time >= options.since)
         return respond(status_object("Success"))
     if request.method != "GET":
         raise method_not_allowed()
 
     entries = journal.entries()
     version = version_of(entries)
-    if request.query.get("unless") == version:
+    if options.unless == version:
         return web.Response(status=HTTPStatus.NOT_MODIFIED)
     readable = await objects.readable(user, dict.fromkeys(entry.address for entry in entries))
     entries = [entry for entry in entries if entry.address in readable]
-    if "limitBytes" in request.query:
-        entries = newest_within(entries, _number(request, "limitBytes"))
+    if options.limit_bytes is not None:
+        entries = newest_within(entries, options.limit_bytes)
     by_kind: dict[Kind, dict[Address, None]] = {}
     for entry in entries:
         by_kind.setdefault(Kind.of(entry), {})[entry.address] = None
@@ -69,11 +75,3 @@ async def serve_journal(
     if journal.unsaved():
         head["unsaved"] = journal.unsaved()
     return respond(build_document(head, entries, found))
-
-
-def _number(request: Request, parameter: str) -> float:
-    text = request.query.get(parameter, "0")
-    try:
-        return float(text)
-    except ValueError:
-        raise bad_request(f"{parameter} must be a number, got {text!r}") from None

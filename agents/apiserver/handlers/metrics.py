@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.handlers.computed import respond_with
 from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of
-from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.handlers.rest import Rest
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.emulator.kube.apimachinery.options import ListOptions
 
 # An answer of a kubelet is used again for so long: its numbers are means of more than that.
 FRESH_S: Final = 2.0
@@ -39,40 +39,28 @@ TIMEOUT_S: Final = 10.0
 class Metrics:
     """The use of nodes and pods."""
 
-    def __init__(self, rest: Rest, nodes: NodeProxy) -> None:
-        self._rest = rest
+    def __init__(self, objects: Objects, nodes: NodeProxy) -> None:
+        self._objects = objects
         self._nodes = nodes
         self._known: dict[str, tuple[float, Object]] = {}
         self._requests = asyncio.Semaphore(MAX_REQUESTS)
 
-    async def serve(self, call: Call) -> web.StreamResponse:
+    async def serve(self, call: Call, options: ListOptions) -> web.StreamResponse:
         """GET of one object or of a list."""
-        if call.request.method not in ("GET", "HEAD") or call.query.get("watch") in ("true", "1"):
-            raise errors.method_not_allowed()
         if not resident_bytes():
             raise errors.unavailable(UNMEASURED)
-        form = self._rest.form(call)
         is_pods = call.resource.namespaced
         source = POD if is_pods else NODE
-        objects = self._rest.objects
+        objects = self._objects
         if call.name:
             await objects.current(source, call.namespace, call.name)
         else:
             await objects.cache.fresh()
         entries = objects.bucket(source).snapshot()
-        found = await select(entries, call._replace(resource=source).selection().matches)
+        found = await select(entries, call._replace(resource=source).selection(options).matches)
         chosen = [entry.obj for entry in found]
         out = await (self._of_pods(chosen) if is_pods else self._of_nodes(chosen))
-        if call.name:
-            if not out:
-                raise errors.not_found(call.resource.plural, call.resource.group, call.name)
-            return respond(form.one(out[0]))
-        if form.accepted.kind == "Table":
-            options = TableOptions(version=form.accepted.version)
-            return respond(table(call.resource.printer, out, objects.now(), {}, options))
-        kind = f"{call.resource.kind}List"
-        api_version = call.resource.group_version
-        return respond({"kind": kind, "apiVersion": api_version, "metadata": {}, "items": out})
+        return respond_with(objects, call, out)
 
     async def _of_nodes(self, nodes: list[Object]) -> list[Object]:
         summaries = await self._summaries(map(name_of, nodes))

@@ -10,7 +10,9 @@ from bisect import bisect_left
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.apiserver.handlers.rest import CONNECTIONS
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.options import Options
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.protocol.call import Call
+    from podwire.emulator.kube.apimachinery.routes import Route
 
 # Label sets.  Only custom resources can exceed it; further requests are counted without labels.
 MAX_SERIES: Final = 2000
@@ -27,7 +30,6 @@ BUCKETS_S: Final = (
     45, 60,
 )  # fmt: skip
 _METHODS: Final = frozenset(("GET", "POST", "PUT", "PATCH", "DELETE"))
-_CONNECTIONS: Final = frozenset(("log", "exec", "attach", "portforward", "proxy"))
 
 
 class Labels(NamedTuple):
@@ -52,24 +54,20 @@ class Series:
         self.total_s = 0.0
 
 
-def labels_of(call: Call) -> Labels:
+def labels_of(call: Call, route: Route) -> Labels:
     """Return the labels of a request for a resource."""
     method, resource = call.request.method, call.resource
     verb = method if method in _METHODS else "other"
     subresource = call.subresource if resource.subresource(call.subresource) else ""
-    if subresource in _CONNECTIONS:
+    if subresource in CONNECTIONS:
         verb = "CONNECT"
-    elif verb == "GET" and call.query.get("watch") in ("true", "1"):
-        verb = "WATCH"
-    elif verb == "GET" and not call.name:
-        verb = "LIST"
+    elif route.verb in ("list", "watch"):
+        verb = route.verb.upper()
     elif verb == "PATCH" and "apply-patch" in call.request.headers.get("Content-Type", ""):
         verb = "APPLY"
-    is_single = (
-        call.name or verb == "POST" or "metadata.name=" in call.query.get("fieldSelector", "")
-    )
+    is_single = call.name or verb == "POST" or "metadata.name=" in route.field_selector
     scope = "resource" if is_single else "namespace" if call.namespace else "cluster"
-    dry_run = call.query.get("dryRun", "")
+    dry_run = ",".join(call.request.decode(Options).dry_run)
     dry_run = dry_run if dry_run in ("", "All") else "invalid"
     return Labels(
         verb, resource.group, resource.version, resource.plural, subresource, scope, dry_run

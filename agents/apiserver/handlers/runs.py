@@ -6,7 +6,7 @@ GET returns all records.  DELETE removes the one with the parameters ``run`` and
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
@@ -20,6 +20,11 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.runs import Runs
 
 
+class _Record(NamedTuple):
+    run: str = ""
+    uid: str = ""
+
+
 async def serve_runs(request: Request, user: UserInfo, runs: Runs) -> web.Response:
     """Serve a request; raises StatusError."""
     if MASTERS not in user.groups:  # a record can have values of any object
@@ -28,5 +33,5 @@ async def serve_runs(request: Request, user: UserInfo, runs: Runs) -> web.Respon
         return respond({"records": [asdict(each) for each in await runs.records()]})
     if request.method != "DELETE":
         raise method_not_allowed()
-    await runs.forget(request.query.get("run", ""), request.query.get("uid", ""))
+    await runs.forget(*request.decode(_Record))
     return respond(status_object("Success"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from podwire.agents.apiserver.config import (
     BOOKMARK_PERIOD_S,
@@ -16,12 +16,7 @@ from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.agents.apiserver.storage.selection import in_parts
 from podwire.emulator.base.ticks import next_tick
 from podwire.emulator.kube.apimachinery.objects import dump_json
-from podwire.emulator.kube.apimachinery.status import (
-    StatusError,
-    bad_request,
-    expired,
-    invalid_options,
-)
+from podwire.emulator.kube.apimachinery.status import StatusError, expired
 
 if TYPE_CHECKING:
     import random
@@ -35,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.entries import Entry, Event
     from podwire.agents.apiserver.storage.selection import Selection
     from podwire.agents.apiserver.storage.watchers import Deliver
+    from podwire.emulator.kube.apimachinery.options import ListOptions
 
 INITIAL_END = "k8s.io/initial-events-end"
 
@@ -87,58 +83,26 @@ class Watcher:
         self.wake.set()
 
 
-class WatchRequest:
-    """The parameters of a watch, read from the query."""
+class Watch(NamedTuple):
+    """What a client watches, how it wants the events, and for how long."""
 
-    __slots__ = ("bookmarks", "initial_events", "revision", "timeout_s")
+    options: ListOptions
+    selection: Selection
+    form: Form
+    timeout_s: float
 
-    def __init__(self, query: Any, rng: random.Random) -> None:
-        self.bookmarks = query.get("allowWatchBookmarks") in ("true", "1")
-        self.revision = parse_revision(query)
-        self.initial_events = query.get("sendInitialEvents") in ("true", "1")
-        match = query.get("resourceVersionMatch", "")
-        if match and "sendInitialEvents" not in query:
-            raise invalid_options(
-                "ListOptions",
-                "resourceVersionMatch: Forbidden: "
-                "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
-            )
-        if "sendInitialEvents" in query and match != "NotOlderThan":
-            raise invalid_options(
-                "ListOptions",
-                "resourceVersionMatch: Forbidden: "
-                "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
-            )
-        try:
-            seconds = int(query.get("timeoutSeconds") or 0)
-        except ValueError:
-            raise bad_request(
-                f'strconv.ParseInt: parsing "{query["timeoutSeconds"]}": invalid syntax'
-            ) from None
-        self.timeout_s = float(seconds) if seconds > 0 else MIN_WATCH_S * (1 + rng.random())
+    @classmethod
+    def of(
+        cls, options: ListOptions, selection: Selection, form: Form, rng: random.Random
+    ) -> Watch:
+        """Without a timeout of their own, watches that began together end at different times."""
+        timeout_s = options.timeout_seconds or MIN_WATCH_S * (1 + rng.random())
+        return cls(options, selection, form, timeout_s)
 
 
-def parse_revision(query: Any) -> int | None:
-    """``resourceVersion`` as a number, None where it is not given; StatusError 400."""
-    text = query.get("resourceVersion") or ""
-    if not text:
-        return None
-    if not (text.isascii() and text.isdigit()):
-        raise bad_request(
-            f'Invalid value: "{text}": strconv.ParseUint: parsing "{text}": invalid syntax'
-        )
-    return int(text)
-
-
-async def serve(
-    request: web.BaseRequest,
-    cache: Source,
-    directory: str,
-    options: WatchRequest,
-    form: Form,
-    selection: Selection,
-) -> web.StreamResponse:
+async def serve(request: web.BaseRequest, cache: Source, watch: Watch) -> web.StreamResponse:
     """Serve a watch until its timeout, the client disconnects, events were lost, or the end."""
+    options, selection, form, _ = watch
     matches = selection.matches
     watcher = Watcher(matches)
     if options.revision:
@@ -146,14 +110,14 @@ async def serve(
     else:
         await cache.fresh()
     # A reload of the cache makes new buckets, so this one is looked up after the waiting.
-    bucket = cache.bucket(directory)
+    bucket = cache.bucket(selection.resource.directory)
     too_old: StatusError | None = None
     existing: list[Entry] = []
     revision = cache.revision
     # From here to subscribe nothing awaits, so no event falls between.
-    if options.initial_events or not options.revision:
+    if options.wants_initial_events:
         existing = bucket.snapshot()
-    else:
+    elif options.revision:
         try:
             for event in bucket.since(options.revision):
                 watcher.deliver(event)
@@ -175,9 +139,9 @@ async def serve(
             await form.prepare(part)
             if added := b"".join(form.added(entry) for entry in part if matches(entry)):
                 await write(added)
-        if options.initial_events:
+        if options.wants_initial_events and options.allow_watch_bookmarks:
             await write(form.bookmark(revision, {INITIAL_END: "true"}))
-        await _pump(request, write, watcher, cache, options, form)
+        await _pump(request, write, watcher, cache, watch)
 
     try:
         return await stream(request, form.content_type, produce)
@@ -190,12 +154,12 @@ async def _pump(
     write: Write,
     watcher: Watcher,
     cache: Source,
-    options: WatchRequest,
-    form: Form,
+    watch: Watch,
 ) -> None:
+    form, has_bookmarks = watch.form, watch.options.allow_watch_bookmarks
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + options.timeout_s
-    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if options.bookmarks else deadline
+    deadline = loop.time() + watch.timeout_s
+    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if has_bookmarks else deadline
     check_at = 0.0
     # It outlasts many events: a timeout around each waiting would cost as much as an event.
     timer: asyncio.TimerHandle | None = None
@@ -217,7 +181,7 @@ async def _pump(
                 if request.transport is None:
                     return
                 # One at the end, too: the next watch begins there.
-                if options.bookmarks and now >= min(bookmark_at, deadline):
+                if has_bookmarks and now >= min(bookmark_at, deadline):
                     bookmark_at = next_tick(now, BOOKMARK_PERIOD_S)
                     await write(form.bookmark(cache.revision, None))
                 if now >= deadline:

@@ -6,7 +6,7 @@ import functools
 import hashlib
 import json
 import zlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aiohttp import web
 
@@ -30,6 +30,10 @@ _FOREVER: Final = "public, immutable, max-age=31536000"
 
 def _stem(group: str, version: str) -> str:
     return f"apis__{group}__{version}" if group else f"api__{version}"
+
+
+class _Options(NamedTuple):
+    hash: str = ""
 
 
 def _hash(data: bytes) -> str:
@@ -92,7 +96,7 @@ def v3(
         raise no_such_path()
     etag = f'"{_hash(data)}"'
     headers = {"ETag": etag}
-    if request.query.get("hash") == _hash(data):
+    if request.decode(_Options).hash == _hash(data):
         headers["Cache-Control"] = _FOREVER
         headers["Expires"] = "Thu, 31 Dec 2099 23:59:59 GMT"
     if request.headers.get("If-None-Match") == etag:

@@ -12,20 +12,29 @@ from podwire.agents.apiserver.protocol.protobuf import protobuf_decoder
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
+from podwire.emulator.kube.apimachinery.resources import ResourceType
 from podwire.emulator.kube.apimachinery.status import (
     bad_request,
-    invalid_options,
     unsupported_media_type,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.protocol.request import Request
+    from podwire.agents.apiserver.storage.worker_pool import WorkerPool
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.apimachinery.options import WriteOptions
+
+    # Returns the paths of the fields that an object must not have, where no built-in type says so.
+    Unknown = Callable[[Object], Sequence[str]]
 
 ACCEPTED: Final = (JSON, YAML, PROTOBUF)
-VALIDATIONS: Final = ("Ignore", "Warn", "Strict")
+_DELETE_OPTIONS: Final = ResourceType("", "v1", "DeleteOptions", "", schema="meta.v1.DeleteOptions")
+# Older versions of a kind that have the same fields.
+_SAME_VERSIONS: Final = {("Eviction", "policy/v1beta1")}
 
 
 def media_type(request: Request) -> str:
@@ -37,13 +46,13 @@ def media_type(request: Request) -> str:
     return given.partition(";")[0].strip().lower()
 
 
-def decode(data: bytes, media: str, schema: str, kind: str) -> Any:
+def decode(data: bytes, media: str, kind: ResourceType) -> Any:
     """A body as JSON data; StatusError 400 or 415."""
     if media == PROTOBUF:
         try:
-            return protobuf_decoder().decode(data, schema)
+            return protobuf_decoder().decode(data, kind.schema)
         except WireError as error:
-            raise bad_request(f"unable to decode the {kind} in the body: {error}") from None
+            raise bad_request(f"unable to decode the {kind.kind} in the body: {error}") from None
     try:
         if media == YAML and data[:1] == b"{":
             # What kubectl sends as YAML is JSON, which takes a fiftieth of the time.
@@ -71,43 +80,35 @@ def _nothing(_: Object) -> Sequence[str]:
     return ()
 
 
-def validation_mode(query: Any) -> str:
-    """``fieldValidation`` of a request; Warn is the server's default for built-in kinds."""
-    mode = query.get("fieldValidation") or "Warn"
-    if mode not in VALIDATIONS:
-        raise invalid_options(
-            "CreateOptions",
-            f'fieldValidation: Unsupported value: "{mode}": '
-            'supported values: "", "Ignore", "Strict", "Warn"',
-        )
-    return str(mode)
-
-
-def dry_run(query: Any) -> bool:
-    """Whether ``dryRun=All`` was asked for; StatusError 422 for other values."""
-    values = query.getall("dryRun", [])
-    for value in values:
-        if value != "All":
-            raise invalid_options(
-                "CreateOptions",
-                f'dryRun: Unsupported value: "{value}": supported values: "All"',
-            )
-    return bool(values)
-
-
-def check_object(
-    obj: Any,
-    *,
-    kind: str,
-    group_version: str,
-    schema: str,
-    mode: str,
-    unknown: Callable[[Object], Sequence[str]] = _nothing,
+async def read(
+    call: Call, options: WriteOptions, workers: WorkerPool, unknown: Unknown = _nothing
 ) -> tuple[Object, list[str]]:
-    """Check kind, version and fields of a decoded object; return it and the warnings to send.
+    """Return the object in a request's body, and the warnings about its fields."""
+    kind, media, data = call.body_type, media_type(call.request), await call.request.read()
 
-    ``unknown`` gives the paths of fields the object must not have, where no schema says it.
-    Raises StatusError 400 as the real server does.
+    def work() -> tuple[Object, list[str]]:
+        obj = decode(data, media, kind)
+        return obj, check_object(obj, kind, options.field_validation, unknown)
+
+    return await workers.run_if_large(len(data), work)
+
+
+async def delete_options(request: Request) -> DeleteOptions:
+    """Return the validated options of a DELETE: those in its body, or without one in its query."""
+    if not (data := await request.read()):
+        return request.decode(DeleteOptions).validated()
+    obj = decode(data, media_type(request), _DELETE_OPTIONS)
+    obj = {} if obj is None else obj
+    if isinstance(obj, dict):
+        obj.pop("apiVersion", None)  # the kind exists in every group
+    check_object(obj, _DELETE_OPTIONS, "Ignore")
+    return DeleteOptions.from_object(obj).validated()
+
+
+def check_object(obj: Any, kind: ResourceType, mode: str, unknown: Unknown = _nothing) -> list[str]:
+    """Check the kind, version and fields of a decoded body in place, and return the warnings.
+
+    ``mode`` is the request's ``fieldValidation``.  Raises StatusError 400 as the real server does.
     """
     if not isinstance(obj, dict):
         raise bad_request(
@@ -115,43 +116,34 @@ def check_object(
             f"{'array' if isinstance(obj, list) else type(obj).__name__} into Go value of type "
             "struct { APIVersion string; Kind string }"
         )
-    sent_version, sent_kind = obj.get("apiVersion") or group_version, obj.get("kind") or kind
-    if sent_version != group_version:
+    version, short = kind.group_version, kind.version
+    sent_version, sent_kind = obj.get("apiVersion") or version, obj.get("kind") or kind.kind
+    if sent_version != version and (kind.kind, str(sent_version)) not in _SAME_VERSIONS:
         raise bad_request(
             f"the API version in the data ({sent_version}) does not match the expected API "
-            f"version ({group_version})"
+            f"version ({version})"
         )
-    if sent_kind != kind:
-        short = group_version.rpartition("/")[2]
+    if sent_kind != kind.kind:
         raise bad_request(
-            f'{sent_kind} in version "{short}" cannot be handled as a {kind}: converting '
-            f"({short}.{sent_kind}) to ({short}.{kind}): unknown conversion"
+            f'{sent_kind} in version "{short}" cannot be handled as a {kind.kind}: converting '
+            f"({short}.{sent_kind}) to ({short}.{kind.kind}): unknown conversion"
         )
-    obj["kind"], obj["apiVersion"] = kind, group_version
-    warnings = check_fields(
-        obj, kind=kind, group_version=group_version, schema=schema, mode=mode, unknown=unknown
-    )
-    return obj, warnings
+    obj["kind"], obj["apiVersion"] = kind.kind, version
+    return check_fields(obj, kind, mode, unknown)
 
 
 def check_fields(
-    obj: Object,
-    *,
-    kind: str,
-    group_version: str,
-    schema: str,
-    mode: str,
-    unknown: Callable[[Object], Sequence[str]] = _nothing,
+    obj: Object, kind: ResourceType, mode: str, unknown: Unknown = _nothing
 ) -> list[str]:
     """Check fields against the schema; return the warnings.  StatusError 400."""
-    short = group_version.rpartition("/")[2]
-    prefix = f'{kind} in version "{short}" cannot be handled as a {kind}: '
+    prefix = f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: '
     dropped: list[str] = []
+    is_checked = mode != "Ignore"
     try:
-        findings = strict.check(obj, schema, shapes(), strict=mode != "Ignore", dropped=dropped)
+        findings = strict.check(obj, kind.schema, shapes(), strict=is_checked, dropped=dropped)
     except strict.DecodeError as error:
         raise bad_request(prefix + str(error)) from None
-    if mode != "Ignore":
+    if is_checked:
         findings += [f"unknown field {quote(path)}" for path in unknown(obj)]
     if findings and mode == "Strict":
         raise bad_request(f"{prefix}strict decoding error: {', '.join(findings)}")

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
 from podwire.agents.apiserver.journal.core.actors import is_users_write
+from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
+from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.storage.selection import Selection
+from podwire.emulator.kube.apimachinery.options import MAX_MANAGER_BYTES, ListOptions, WriteOptions
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.options import Options
+    from podwire.emulator.kube.apimachinery.resources import ResourceType, Subresource
 
 
 class RequestInfo(NamedTuple):
@@ -21,11 +26,29 @@ class RequestInfo(NamedTuple):
 
     user: UserInfo
     warnings: list[str]
-    options: Object
-    dry_run: bool = False
+    # None for a connection, whose options are the object that admission sees.
+    options: Options | None
     subresource: str = ""
-    # See ``Call.actor``.
+    # See ``Call.actor`` and ``Call.user_agent``.
     actor: str = ""
+    program: str = ""
+
+    @property
+    def dry_run(self) -> bool:
+        return self.options is not None and bool(self.options.dry_run)
+
+    def manager(self, *, is_tracked: bool) -> str:
+        """Return the field manager of the write, or "" if it has none.
+
+        The cluster's own programs have one only in objects that are tracked already, which saves
+        time and memory for the many objects that no user writes.
+        """
+        named = self.options.field_manager if isinstance(self.options, WriteOptions) else ""
+        return named or (self.program if self.actor or is_tracked else "")
+
+
+class _TableOptions(NamedTuple):
+    include_object: str = ""
 
 
 class Call(NamedTuple):
@@ -39,9 +62,14 @@ class Call(NamedTuple):
     subresource: str
 
     @property
-    def query(self) -> Any:
-        """The query parameters (a multidict)."""
-        return self.request.query
+    def part(self) -> Subresource | None:
+        """The subresource; None for the object itself."""
+        return self.resource.subresource(self.subresource) if self.subresource else None
+
+    @property
+    def body_type(self) -> ResourceType:
+        """The kind of the request's body and of the response, such as Scale."""
+        return (part.body if (part := self.part) else None) or self.resource
 
     @property
     def body_bytes(self) -> int:
@@ -54,10 +82,19 @@ class Call(NamedTuple):
         """The Accept header."""
         return self.request.headers.get("Accept", "")
 
-    @property
-    def field_manager(self) -> str:
-        """``fieldManager``, "" where the client names none."""
-        return str(self.query.get("fieldManager") or "")
+    def form(
+        self,
+        now: Callable[[], float],
+        kinds: frozenset[tuple[str, str, str]] = OBJECT_KINDS,
+        *,
+        stream: bool = False,
+    ) -> Form:
+        """Return the representation of the response; raises StatusError 400 or 406."""
+        wanted = accepted(self.accept, kinds=kinds, stream=stream)
+        include = (
+            self.request.decode(_TableOptions).include_object if wanted.kind == "Table" else ""
+        )
+        return Form(self.body_type, wanted, now, include)
 
     def keeping_name(self) -> Call:
         """Return a call whose response has the requested name, also if an alias lists another."""
@@ -66,19 +103,13 @@ class Call(NamedTuple):
         convert = functools.partial(alias.from_storage, name=self.name)
         return self._replace(resource=self.resource._replace(from_storage=convert))
 
-    def selection(self) -> Selection:
+    def selection(self, options: ListOptions) -> Selection:
         """Return the objects that the path and the selectors match; raises StatusError 400."""
-        return Selection.parse(self.resource, self.namespace, self.name, self.query)
+        return Selection.parse(self.resource, self.namespace, self.name, options)
 
-    def request_info(self, options: str) -> RequestInfo:
-        """Return the input of admission; ``options`` is the kind of the request's options."""
-        dry_run = bool(self.query.get("dryRun"))
-        given: dict[str, Any] = {"kind": options, "apiVersion": "meta.k8s.io/v1"}
-        if dry_run:
-            given["dryRun"] = ["All"]
-        if self.field_manager:
-            given["fieldManager"] = self.field_manager
-        return RequestInfo(self.user, [], given, dry_run, self.subresource, self.actor)
+    def request_info(self, options: Options | None) -> RequestInfo:
+        """Return what the write pipeline and admission know about this request."""
+        return RequestInfo(self.user, [], options, self.subresource, self.actor, self.user_agent)
 
     @property
     def actor(self) -> str:
@@ -93,5 +124,8 @@ class Call(NamedTuple):
 
     @property
     def user_agent(self) -> str:
-        """The client program: the User-Agent up to its version."""
-        return self.request.headers.get("User-Agent", "").partition("/")[0] or "unknown"
+        """The client program: the User-Agent up to its version, as the name of a field manager."""
+        name = self.request.headers.get("User-Agent", "").partition("/")[0]
+        if not name.isprintable():
+            name = "".join(filter(str.isprintable, name))
+        return name.encode()[:MAX_MANAGER_BYTES].decode(errors="ignore") or "unknown"

@@ -36,8 +36,13 @@ class Form:
     """The representation that one request asks for."""
 
     def __init__(
-        self, resource: ResourceType, accepted: Accepted, query: Any, now: Callable[[], float]
+        self,
+        resource: ResourceType,
+        accepted: Accepted,
+        now: Callable[[], float],
+        include: str = "",
     ) -> None:
+        """``include`` is what the rows of a Table have of their objects."""
         self.resource = resource
         self.accepted = accepted
         self._now = now
@@ -46,7 +51,7 @@ class Form:
             resource.kind.encode(),
             self._gv.encode(),
         )
-        include = query.get("includeObject") or "Metadata"
+        include = include or "Metadata"
         if include not in ("Metadata", "Object", "None"):
             raise bad_request(f'unrecognized includeObject value: "{include}"')
         self._options = TableOptions(include, True, accepted.version or "v1")
@@ -76,6 +81,13 @@ class Form:
         if self.accepted.kind == "PartialObjectMetadata":
             return partial_metadata(obj, self.accepted.version)
         return obj
+
+    def listed(self, objects: list[Object]) -> Object:
+        """A list of objects that are not stored, in this form."""
+        if self.accepted.kind == "Table":
+            return table(self.resource.printer, objects, self._now(), {}, self._options)
+        kind = f"{self.resource.kind}List"
+        return {"kind": kind, "apiVersion": self._gv, "metadata": {}, "items": objects}
 
     def stored(self, entry: Entry) -> bytes | None:
         """A single object as it is stored; None if this form is another."""

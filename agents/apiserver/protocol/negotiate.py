@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from aiohttp import web
 
 from podwire.agents.apiserver.config import GZIP, GZIP_ABOVE_BYTES
+from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.status import not_acceptable
 
@@ -42,6 +43,10 @@ class Accepted(NamedTuple):
     kind: str = ""
     group: str = ""
     version: str = ""
+
+
+class _Style(NamedTuple):
+    pretty: str = ""
 
 
 def _clauses(accept: str) -> Iterable[tuple[str, dict[str, str]]]:
@@ -119,9 +124,9 @@ def respond(
 
 async def indent(request: Request, response: web.StreamResponse, workers: WorkerPool) -> None:
     """Write JSON for people: those who use curl, or ask for it with ``?pretty=true``."""
-    pretty = request.query.get("pretty")
+    pretty = request.decode(_Style).pretty
     is_interactive = request.headers.get("User-Agent", "").startswith(_INTERACTIVE_AGENTS)
-    if pretty in ("0", "false") or not (pretty is not None or is_interactive):
+    if not (parse_bool(pretty) if pretty else is_interactive):
         return
     if not isinstance(response, web.Response) or response.content_type != JSON:
         return

@@ -6,13 +6,15 @@ Only the first kind has a connection, which streaming responses and protocol upg
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from multidict import CIMultiDict, MultiDict
 
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
+from podwire.emulator.kube.apimachinery.query import decode
+from podwire.emulator.kube.apimachinery.routes import Route, route_of
 from podwire.emulator.kube.apimachinery.status import bad_request, too_large
 
 if TYPE_CHECKING:
@@ -31,7 +33,7 @@ class Request:
     path: str
     # As the client wrote it, including the query.
     target: str
-    query: MultiMapping[str]
+    _query: MultiMapping[str]
     headers: MultiMapping[str]
     # None for a chunked body.
     content_length: int | None
@@ -39,6 +41,15 @@ class Request:
     wants_warnings: bool = False
     _body: bytes = b""
     _http: web.BaseRequest | None = None
+    # None if the path names no resource.
+    route: Route | None = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.route = route_of(self.method, self.path, self._query)
+
+    def decode[T](self, kind: type[T]) -> T:
+        """Return the query as options of the given type; raises StatusError 400."""
+        return decode(kind, self._query)
 
     @classmethod
     def from_http(cls, http: web.BaseRequest) -> Request:

@@ -95,7 +95,7 @@ class NodeProxy:
 
     def target(self, call: Call, pod: Object) -> Target:
         """Where a pod's container runs; StatusError 400 or 500."""
-        container = call.query.get("container") or ""
+        container = call.request.connection.query.get("container") or ""
         names = [
             str(c.get("name"))
             for key in ("containers", "initContainers", "ephemeralContainers")
@@ -136,7 +136,11 @@ class NodeProxy:
     async def logs(self, call: Call, target: Target) -> web.StreamResponse:
         """Stream a container's log from its kubelet."""
         connection = call.request.connection
-        parameters = {k: call.query[k] for k in _LOG_PARAMETERS if call.query.get(k)}
+        parameters = {
+            k: call.request.connection.query[k]
+            for k in _LOG_PARAMETERS
+            if call.request.connection.query.get(k)
+        }
         url = target.url("containerLogs")
         try:
             upstream = await self.session.get(url, params=parameters)

@@ -112,7 +112,7 @@ async def _tunnel(request: web.BaseRequest, forward: Forward) -> web.StreamRespo
 
 async def _channels(nodes: NodeProxy, call: Call, url: str) -> web.StreamResponse:
     """Forward messages unchanged: client and kubelet use the same protocol."""
-    params = [("port", value) for value in call.query.getall("ports", [])]
+    params = [("port", value) for value in call.request.connection.query.getall("ports", [])]
     try:
         kubelet = await nodes.session.ws_connect(
             url, params=params, protocols=(CHANNELS,), max_msg_size=MAX_MESSAGE_BYTES

@@ -45,7 +45,7 @@ async def serve(nodes: NodeProxy, call: Call, pod: Object) -> web.StreamResponse
     upgrade = request.headers.get("Upgrade", "").lower()
     if "upgrade" not in connection or not upgrade:
         raise bad_request("Upgrade request required")
-    if call.subresource == "exec" and not call.query.getall("command", []):
+    if call.subresource == "exec" and not call.request.connection.query.getall("command", []):
         raise bad_request("you must specify at least 1 command for the container")
     if upgrade == "websocket":
         return await _websocket(nodes, call, target)
@@ -57,7 +57,7 @@ async def serve(nodes: NodeProxy, call: Call, pod: Object) -> web.StreamResponse
 async def _dial(
     nodes: NodeProxy, call: Call, target: Target, protocol: str
 ) -> aiohttp.ClientWebSocketResponse:
-    query = [(k, v) for k, v in call.query.items() if k != "container"]
+    query = [(k, v) for k, v in call.request.connection.query.items() if k != "container"]
     try:
         return await nodes.session.ws_connect(
             target.url(call.subresource),
@@ -171,7 +171,8 @@ async def _spdy(nodes: NodeProxy, call: Call, target: Target) -> web.StreamRespo
     request = call.request.connection
     protocol = negotiate(request, SPDY_PROTOCOLS)
     options = {
-        name: call.query.get(name) in ("true", "1") for name in ("stdin", "stdout", "stderr", "tty")
+        name: call.request.connection.query.get(name) in ("true", "1")
+        for name in ("stdin", "stdout", "stderr", "tty")
     }
     async with (
         await _dial(nodes, call, target, V5) as kubelet,

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.rbac.denials import Denials
     from podwire.agents.apiserver.storage.cache import Cache
@@ -60,7 +61,7 @@ class Gate:
         impersonates = "impersonate-" in "".join(request.headers).lower()
         if (MASTERS in user.groups and not impersonates) or self.is_behind_authorizer:
             return user
-        attributes = attributes_of(request.method, request.path, request.query)
+        attributes = attributes_of(request.method, request.path, request.route)
         is_topology = request.path in (TOPOLOGY_PATH, MAP_PATH)
         if is_topology:
             attributes = Attributes("watch", "", "nodes")
@@ -78,6 +79,12 @@ class Gate:
         if (node := node_of(user)) and (why := foreign(node, attributes, self._pods)):
             raise forbidden(attributes.resource, attributes.group, attributes.name, why)
         return user
+
+    def require_create(self, call: Call) -> None:
+        """Raise StatusError 403 unless the user may create the object that an update would."""
+        if MASTERS not in call.user.groups:
+            attributes = attributes_of("", "", call.request.route)
+            self._require(call.user, attributes._replace(verb="create"))
 
     def _require(
         self, user: UserInfo, attributes: Attributes, *, is_impersonated: bool = False
@@ -142,8 +149,8 @@ class Gate:
         """Certificate requests, which a user approves who may do so for their signer."""
         approval = resource.subresource("approval")
         assert approval is not None
-        assert approval.update is not None
-        decide = approval.update
+        assert approval.store is not None
+        decide = approval.store
 
         def update(new: Object, old: Object) -> Object:
             signer = str(old["spec"].get("signerName", ""))
@@ -154,7 +161,7 @@ class Gate:
                 raise forbidden(resource.plural, resource.group, name_of(old), why)
             return decide(new, old)
 
-        mine = approval._replace(update=update)
+        mine = approval._replace(store=update)
         others = tuple(each for each in resource.subresources if each is not approval)
         return resource._replace(subresources=(mine, *others))
 

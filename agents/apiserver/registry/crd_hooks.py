@@ -9,8 +9,8 @@ from podwire.agents.apiserver.registry.hooks import Hooks
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:

@@ -22,12 +22,12 @@ from podwire.emulator.kube.apimachinery.objects import (
     sub,
 )
 from podwire.emulator.kube.apimachinery.resources import (
-    SCALE,
     STATUS,
     Registry,
     ResourceType,
     Strategy,
 )
+from podwire.emulator.kube.apimachinery.scale import ScalePaths
 from podwire.emulator.kube.apimachinery.schema.rules import has_rules
 from podwire.emulator.kube.apimachinery.schema.shapes import schema_shapes
 from podwire.emulator.kube.apimachinery.schema.structural import (
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import StorageRoot
     from podwire.agents.apiserver.registry.conversion import Converter
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
@@ -135,6 +136,27 @@ def _strategy(schema: Object | None) -> Strategy:
     return with_rules(strategy, schema) if has_rules(schema) else strategy
 
 
+def _with_check(strategy: Strategy, check: Callable[[Object], list[FieldError]]) -> Strategy:
+    return strategy._replace(validate=lambda obj: strategy.validate(obj) + check(obj))
+
+
+def _field_reader(paths: list[str], schema: Object) -> Callable[[Object], dict[str, Any]]:
+    """Return the function that reads the ``selectableFields`` of a stored object."""
+    fields = {path.removeprefix("."): path.split(".")[1:] for path in paths}
+    # A stored object may be older than the schema's defaults.
+    defaults = {
+        field: dig(schema, *(step for key in keys for step in ("properties", key)), "default")
+        for field, keys in fields.items()
+    }
+
+    def value(obj: Object, field: str) -> Any:
+        *parents, key = fields[field]
+        parent = dig(obj, *parents)
+        return parent.get(key, defaults[field]) if isinstance(parent, dict) else None
+
+    return lambda obj: {field: value(obj, field) for field in fields}
+
+
 def _root_strategy(root: StorageRoot, kind: str) -> Strategy:
     """Return the strategy for the objects of another program, which validates them itself."""
     if (alias := root.aliases.get(kind)) is None:
@@ -173,8 +195,13 @@ def resources_of(
         if root is None and schema and b'"default":' in dump_json(schema):
             read = _with_defaults(schema, f"{group}/{name}", read)
         extra = version.get("subresources") or {}
+        strategy = _strategy(schema) if root is None else _root_strategy(root, kind)
+        if paths := [str(each.get("jsonPath")) for each in items(version, "selectableFields")]:
+            strategy = strategy._replace(selectable_fields=_field_reader(paths, schema or {}))
         if extra.get("scale") is not None:
-            subresources.append(SCALE)
+            scale = ScalePaths.of_definition(extra["scale"])
+            subresources.append(scale.subresource())
+            strategy = _with_check(strategy, scale.validate)
         if extra.get("status") is not None:
             subresources.append(STATUS)
         out.append(
@@ -193,7 +220,7 @@ def resources_of(
                 singular_name=str(names.get("singular") or ""),
                 from_storage=read,
                 prepare=prepare,
-                strategy=_strategy(schema) if root is None else _root_strategy(root, kind),
+                strategy=strategy,
             )
         )
     for view in root.views if root else ():

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.policy.poddisruptionbudget import KIND as BUDGET
+from podwire.emulator.kube.apimachinery.lifecycle import check_preconditions
 from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.policy import disruptions
 from podwire.emulator.kube.apimachinery.times import rfc3339
@@ -15,7 +16,7 @@ from podwire.emulator.kube.apimachinery.times import rfc3339
 if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
+    from podwire.emulator.kube.apimachinery.options import DeleteOptions
 
 # Attempts while others change the pod or its budget, and the pause after one (EvictionsRetry).
 TRIES: Final = 20
@@ -31,6 +32,7 @@ async def evict(
 ) -> None:
     """Delete the pod gracefully; StatusError 429 if that would break its budget."""
     pod = await objects.current(POD, namespace, name)
+    _check(pod, options)  # before the budget is charged
     for _ in range(TRIES):
         if not disruptions.needs_no_budget(pod):
             break
@@ -62,7 +64,7 @@ async def evict(
             await objects.modify(
                 *(BUDGET, namespace, name_of(budget), take),
                 subresource="status",
-                dry_run=options.dry_run,
+                dry_run=bool(options.dry_run),
             )
             break
         except errors.StatusError as error:
@@ -70,6 +72,11 @@ async def evict(
                 raise
         await asyncio.sleep(PAUSE_S)
     return await _delete(objects, pod, options, request_info)
+
+
+def _check(pod: Object, options: DeleteOptions) -> None:
+    uid, version = options.uid, options.resource_version
+    check_preconditions(POD, name_of(pod), pod["metadata"], uid=uid, resource_version=version)
 
 
 def _has_ended(pod: Object) -> bool:
@@ -87,19 +94,19 @@ async def _delete(
 ) -> None:
     """Say in the pod why it ends, and delete it; with ``unchanged`` only in this version."""
     meta = pod["metadata"]
-    version = options.resource_version or (meta["resourceVersion"] if unchanged else "")
+    if unchanged and options.resource_version is None:
+        options = options.of_version(meta["resourceVersion"])
     if not (options.dry_run or _has_ended(pod)):
 
         def mark(current: Object) -> Object:
-            if version not in ("", current["metadata"]["resourceVersion"]):
-                raise errors.conflict("pods", "", name_of(pod), errors.MODIFIED)
+            _check(current, options)
             return _marked(current, objects.now())
 
         marked = await objects.modify(
             POD, meta["namespace"], name_of(pod), mark, subresource="status"
         )
-        version = marked["metadata"]["resourceVersion"] if version else ""
-    options = options._replace(resource_version=version)
+        if options.resource_version is not None:
+            options = options.of_version(marked["metadata"]["resourceVersion"])
     await objects.delete(POD, meta["namespace"], name_of(pod), options, request_info)
 
 

@@ -36,8 +36,8 @@ class MetalLbHooks(CustomResourceHooks):
         if namespace != kinds.NAMESPACE or self._objects.peek(NAMESPACE, "", namespace):
             return False
         try:
-            obj = {"metadata": {"name": namespace}}
-            await self._objects.create(NAMESPACE, obj, "", dry_run=dry_run)
+            if not dry_run:
+                await self._objects.create(NAMESPACE, {"metadata": {"name": namespace}}, "")
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise

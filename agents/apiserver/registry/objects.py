@@ -24,7 +24,6 @@ from podwire.agents.apiserver.storage.worker_pool import WorkerPool
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
 from podwire.emulator.kube.apimachinery.lifecycle import (
-    DeleteOptions,
     Deletion,
     InvalidObjectError,
     check_namespace,
@@ -48,10 +47,11 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.control import AdmissionControl
     from podwire.agents.apiserver.config import Admission
-    from podwire.agents.apiserver.protocol.call import Call, RequestInfo
+    from podwire.agents.apiserver.protocol.call import RequestInfo
     from podwire.agents.apiserver.registry.runs import Runs
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.store import Store
+    from podwire.emulator.kube.apimachinery.options import DeleteOptions
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -93,7 +93,7 @@ class Objects(Lister):
 
     async def _record(
         self,
-        request: RequestInfo | Call | None,
+        request: RequestInfo | None,
         resource: ResourceType,
         old: Object | None,
         new: Object,
@@ -109,7 +109,7 @@ class Objects(Lister):
 
     async def _check_run(
         self,
-        request: RequestInfo | Call | None,
+        request: RequestInfo | None,
         resource: ResourceType,
         old: Object | None,
         new: Object,
@@ -147,31 +147,29 @@ class Objects(Lister):
         resource: ResourceType,
         obj: Object,
         namespace: str,
-        *,
-        dry_run: bool = False,
-        manager: str = "",
-        size: int = 0,
         request_info: RequestInfo | None = None,
+        *,
+        size: int = 0,
+        is_managed: bool = False,
     ) -> Object:
         """Store a new object; return it as its client sees it.
 
-        ``manager`` becomes the field manager in managedFields; "" leaves them out.  ``size`` is
-        that of the request's body.  A user's object replaces a supplied one of its name.
+        ``size`` is that of the request's body.  An object that ``is_managed`` has its managedFields
+        from an apply.  A user's object replaces a supplied one of its name.
         """
+        dry_run = request_info is not None and request_info.dry_run
         await self.cache.fresh()
         hooks = self.hooks.of(resource)
         hooks.check_create(resource)
         control = self._control(resource, namespace, request_info)
 
-        def note_manager() -> None:
-            if manager:
-                who = serverside.Manager(manager, "Update", resource.group_version)
-                typed, types = with_types(resource)
-                serverside.record_update(typed, None, obj, who, rfc3339(self.now()), types)
+        def track() -> None:
+            if request_info is not None and not is_managed:
+                self._track(request_info, resource, None, obj)
 
         def prepare() -> None:
-            prepare_create(resource, obj, namespace=namespace, now=self.now(), rng=self.rng)
-            note_manager()
+            now = self.now()
+            prepare_create(resource, obj, namespace=namespace, now=now, rng=self.rng, track=track)
 
         def request() -> AdmissionRequest:
             assert request_info is not None
@@ -188,7 +186,6 @@ class Objects(Lister):
                 raise
             # Upstream validates what policies and webhooks have completed.
             obj, is_changed = await control.mutate_invalid(request(), error), True
-            await self.workers.run_if_large(size, note_manager)
         name = name_of(obj)
         hooks.validate(obj, None)
         if resource.namespaced and not await hooks.provide_namespace(namespace, dry_run=dry_run):
@@ -279,22 +276,22 @@ class Objects(Lister):
         namespace: str,
         name: str,
         change: Callable[[Object], Object],
+        request_info: RequestInfo | None = None,
         *,
         subresource: str = "",
         dry_run: bool = False,
-        retry: bool = True,
-        call: Call | None = None,
         size: int = 0,
         pure: bool = False,
-        request_info: RequestInfo | None = None,
+        is_managed: bool = False,
     ) -> Object:
         """Read, change, prepare and write an object; retry after a concurrent write.
 
-        ``change`` gets the object as its client sees it and returns the wanted one.  If it is
-        ``pure``, it does not change its argument, of which the result may have members; all others
-        are new.  With ``call`` the change is noted in the object's managedFields.  ``size`` is that
-        of the request's body.
+        ``change`` gets the object as its client sees it and returns the wanted one, or the wanted
+        subresource.  If it is ``pure``, it does not change its argument, of which the result may
+        have members; all others are new.  See ``create`` for ``size`` and ``is_managed``.
         """
+        dry_run = dry_run or (request_info is not None and request_info.dry_run)
+        show = part.show if subresource and (part := resource.subresource(subresource)) else None
 
         def prepare(old: Object, patched: Object | None = None) -> Object | None:
             wanted = patched or change(old if pure else copy_json(old))
@@ -302,8 +299,8 @@ class Objects(Lister):
             new = prepare_update(resource, wanted, old, subresource=subresource, is_given=is_given)
             if new == old:
                 return None
-            if call is not None:
-                self._note_manager(call, old, new)
+            if request_info is not None and not is_managed:
+                self._track(request_info, resource, old, new)
             if request_info is not None and request_info.actor:
                 self.supplied.claim(resource, new)
             resource.strategy.admit_update(new, old, self)
@@ -311,8 +308,8 @@ class Objects(Lister):
             self.hooks.of(resource).validate(new, old)
             return new
 
-        recorded = None if dry_run or subresource else request_info or call
-        for _ in range(PATCH_RETRIES if retry else 1):
+        recorded = None if dry_run or (subresource and show is None) else request_info
+        for _ in range(PATCH_RETRIES):
             entry = await self.entry(resource, namespace, name)
             old = await conversion.seen(resource, entry.obj)
             both = size + len(entry.value)
@@ -320,17 +317,16 @@ class Objects(Lister):
             if (
                 control := self._control(resource, namespace, request_info)
             ) and request_info is not None:
-                part = request_info.subresource or subresource
                 request = AdmissionRequest(
-                    "UPDATE", resource, part, namespace, name, old, old, request_info
+                    "UPDATE", resource, subresource, namespace, name, old, old, request_info
                 )
-                new = await control.update(request, prepare, change, write)
+                new = await control.update(request, prepare, change, write, show)
             else:
                 new = await write(functools.partial(prepare, old))
             if new is None:
                 await self._record(recorded, resource, old, old)  # a run now relies on it
                 return old
-            await self._check_run(request_info or call, resource, old, new)
+            await self._check_run(request_info, resource, old, new)
             if finished(resource, new) and not finished(resource, old):
                 if dry_run or await self.writer.remove(resource, namespace, old):
                     return new
@@ -350,18 +346,14 @@ class Objects(Lister):
                 return out
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
-    def _note_manager(self, call: Call, old: Object, new: Object) -> None:
-        """Record the field manager.
-
-        Objects that only agents write have no managedFields, which saves time and memory.
-        """
-        if not call.field_manager and not is_managed_by_user(old):
-            return
-        name = call.field_manager or call.user_agent
-        gv = call.resource.group_version
-        who = serverside.Manager(name, "Update", gv, call.subresource)
-        typed, types = with_types(call.resource)
-        serverside.record_update(typed, old, new, who, rfc3339(self.now()), types)
+    def _track(
+        self, request: RequestInfo, resource: ResourceType, old: Object | None, new: Object
+    ) -> None:
+        """Record the field manager of a write that is no apply, in place."""
+        if name := request.manager(is_tracked=old is not None and is_managed_by_user(old)):
+            who = serverside.Manager(name, "Update", resource.group_version, request.subresource)
+            typed, types = with_types(resource)
+            serverside.record_update(typed, old, new, who, rfc3339(self.now()), types)
 
     async def delete(
         self,
@@ -375,9 +367,9 @@ class Objects(Lister):
         if name in resource.strategy.immortal:
             why = f"this {resource.singular} may not be deleted"
             raise errors.forbidden(resource.plural, resource.group, name, why)
-        if (
-            control := self._control(resource, namespace, request_info)
-        ) and request_info is not None:
+        control = self._control(resource, namespace, request_info)
+        # An eviction has passed admission as the creation of a subresource.
+        if control and request_info is not None and not request_info.subresource:
             shown = await conversion.seen(resource, await self.current(resource, namespace, name))
             request = AdmissionRequest(
                 "DELETE", resource, "", namespace, name, None, shown, request_info

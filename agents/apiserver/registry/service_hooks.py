@@ -8,7 +8,7 @@ from podwire.agents.apiserver.registry import installed_dns
 from podwire.agents.apiserver.registry.hooks import Hooks
 from podwire.agents.apiserver.registry.ip_addresses import IpAddresses
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects

@@ -31,7 +31,8 @@ class Entry:
         self.revision = revision
         self._obj = obj
         self._bodies: dict[str, bytes] | None = None
-        self._fields: dict[str, str] | None = None
+        # With the function that has selected them, which differs between a definition's versions.
+        self._fields: tuple[object, dict[str, str]] | None = None
 
     @property
     def obj(self) -> Object:
@@ -53,9 +54,10 @@ class Entry:
 
     def fields(self, resource: ResourceType) -> dict[str, str]:
         """The fields a field selector may name."""
-        if self._fields is None:
-            self._fields = selectable_fields(resource, self.obj)
-        return self._fields
+        select = resource.strategy.selectable_fields
+        if self._fields is None or self._fields[0] is not select:
+            self._fields = select, selectable_fields(resource, self.obj)
+        return self._fields[1]
 
     def body(self, form: str, convert: Callable[[Object], Object] | None) -> bytes:
         """JSON of the members after kind and apiVersion, without braces.

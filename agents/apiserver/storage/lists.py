@@ -1,107 +1,104 @@
-"""The options of lists: ``resourceVersionMatch``, and pages with ``limit`` and ``continue``."""
+"""Selects the objects of a list: its revision, and its page.
+
+A continue token names a revision and a key, as upstream's does.  It is valid for as long as the
+objects of that revision are known, from the watch history or from a snapshot.
+"""
 
 from __future__ import annotations
 
 import base64
-import binascii
 import json
+from bisect import bisect_left
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Any
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
-from podwire.agents.apiserver.storage.selection import select
+from podwire.agents.apiserver.storage.selection import in_parts
 from podwire.emulator.base.text import base64url
-from podwire.emulator.kube.apimachinery.status import bad_request, expired, invalid_options
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, expired
 
 if TYPE_CHECKING:
-    import random
-
     from podwire.agents.apiserver.storage.cache import Bucket
     from podwire.agents.apiserver.storage.entries import Entry
     from podwire.agents.apiserver.storage.selection import Selection
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.apimachinery.options import ListOptions
 
-_BAD_TOKEN = "invalid continue token: continue key is not valid"
-_TOO_OLD = (
+_TOKEN_VERSION: Final = "meta.k8s.io/v1"
+_KEY: Final = attrgetter("key")
+# Sorts after all names.
+_LAST: Final = "\U0010ffff"
+_TOO_OLD: Final = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
     "a new list without the continue parameter."
 )
 
 
-def exact_revision(query: Any, revision: int | None) -> int | None:
-    """The revision that a list must show, if it asks for exactly one.  StatusError 422."""
-    match = query.get("resourceVersionMatch")
-    if not match:
-        return None
-    forbidden = "Forbidden: resourceVersionMatch"
-    if revision is None:
-        problem = f"{forbidden} is forbidden unless resourceVersion is provided"
-    elif query.get("continue"):
-        problem = f"{forbidden} is forbidden when continue is provided"
-    elif match not in ("Exact", "NotOlderThan"):
-        supported = 'supported values: "Exact", "NotOlderThan", ""'
-        problem = f"Unsupported value: {json.dumps(match)}: {supported}"
-    elif match == "Exact" and revision == 0:
-        problem = f'{forbidden} "exact" is forbidden for resourceVersion "0"'
-    else:
-        return revision if match == "Exact" else None
-    raise invalid_options("ListOptions", f"resourceVersionMatch: {problem}")
-
-
 class ListPages:
-    """Pages of lists; each list is a snapshot, whose rest is kept for the next page."""
+    """Keeps the snapshots of recent lists, which outlast the short history of a busy resource."""
 
-    def __init__(self, rng: random.Random) -> None:
-        self._rng = rng
-        # Random number → revision, which list it is, what is left of it.
-        self._left: OrderedDict[int, tuple[int, str, list[Entry]]] = OrderedDict()
+    def __init__(self) -> None:
+        self._snapshots: OrderedDict[tuple[Bucket, int], list[Entry]] = OrderedDict()
 
     async def page(
-        self, query: Any, bucket: Bucket, revision: int, selection: Selection
+        self, options: ListOptions, bucket: Bucket, newest: int, selection: Selection
     ) -> tuple[list[Entry], Object]:
-        """The entries of one page and the list's metadata.  StatusError 400 or 410."""
-        try:
-            limit = int(query.get("limit") or 0)
-        except ValueError:
-            raise bad_request(
-                f'strconv.ParseInt: parsing "{query["limit"]}": invalid syntax'
-            ) from None
-        token = query.get("continue") or ""
-        if token:
-            revision, entries = self._resume(token, selection.place)
+        """Return the entries of one page and the list's metadata; raises StatusError 400 or 410."""
+        revision, start = newest, ""
+        if options.continue_:
+            revision, start = _read_token(options.continue_)
+            entries = self._resume(bucket, revision, newest)
+        elif options.is_exact:
+            revision = options.revision
+            entries = bucket.at(revision).snapshot()
         else:
-            entries = await select(bucket.snapshot(), selection.matches)
+            entries = bucket.snapshot()
+        prefix, limit = selection.prefix, options.page_size
+        begin = bisect_left(entries, prefix + start, key=_KEY)
+        end = bisect_left(entries, prefix + _LAST, key=_KEY)
+        found: list[Entry] = []
+        async for part in in_parts(entries[begin:end]):
+            found += filter(selection.matches, part)
+            if 0 < limit <= len(found):
+                del found[limit:]
+                break
         metadata: Object = {"resourceVersion": str(revision)}
-        if 0 < limit < len(entries):
-            metadata["continue"] = self._keep(revision, selection.place, entries[limit:])
+        if 0 < limit == len(found) and found[-1] is not entries[end - 1]:
+            metadata["continue"] = _token(revision, found[-1].key.removeprefix(prefix) + "\0")
             if not selection.selects:
-                metadata["remainingItemCount"] = len(entries) - limit
-            entries = entries[:limit]
-        return entries, metadata
+                metadata["remainingItemCount"] = end - begin - limit
+            self._keep(bucket, revision, entries)
+        return found, metadata
 
-    def _keep(self, revision: int, place: str, left: list[Entry]) -> str:
-        # After a restart of the server, tokens of its former run are unknown.
-        number = self._rng.getrandbits(63)
-        self._left[number] = (revision, place, left)
-        while len(self._left) > MAX_LIST_SNAPSHOTS:
-            self._left.popitem(last=False)
-        token = json.dumps(
-            {"v": "meta.k8s.io/v1", "rv": revision, "start": str(number)},
-            separators=(",", ":"),
-        )
-        return base64.urlsafe_b64encode(token.encode()).decode().rstrip("=")
+    def _keep(self, bucket: Bucket, revision: int, entries: list[Entry]) -> None:
+        self._snapshots[bucket, revision] = entries
+        self._snapshots.move_to_end((bucket, revision))
+        if len(self._snapshots) > MAX_LIST_SNAPSHOTS:
+            self._snapshots.popitem(last=False)
 
-    def _resume(self, token: str, place: str) -> tuple[int, list[Entry]]:
-        try:
-            decoded = json.loads(base64url.decode(token.encode()))
-            number = int(decoded["start"])
-        except (binascii.Error, ValueError, KeyError, TypeError, RecursionError) as error:
-            why = error if isinstance(error, binascii.Error) else "it was not issued by this server"
-            raise bad_request(f"{_BAD_TOKEN}: {why}") from None
-        found = self._left.get(number)
-        if found is None:
+    def _resume(self, bucket: Bucket, revision: int, newest: int) -> list[Entry]:
+        if revision > newest:
             raise expired(_TOO_OLD)
-        revision, of, left = found
-        if of != place:
-            raise bad_request(f"{_BAD_TOKEN}: it belongs to another list")
-        return revision, left
+        try:
+            return self._snapshots.get((bucket, revision)) or bucket.at(revision).snapshot()
+        except StatusError:
+            raise expired(_TOO_OLD) from None
+
+
+def _token(revision: int, start: str) -> str:
+    token = dump_json({"v": _TOKEN_VERSION, "rv": revision, "start": start})
+    return base64.urlsafe_b64encode(token).decode().rstrip("=")
+
+
+def _read_token(token: str) -> tuple[int, str]:
+    """Return the revision of a list, and the first key that its next page may have."""
+    try:
+        decoded = json.loads(base64url.decode(token.encode()))
+    except ValueError, RecursionError:
+        decoded = None
+    match decoded:
+        case {"v": version, "rv": int(revision), "start": str(start)} if version == _TOKEN_VERSION:
+            return revision, start
+    raise bad_request("invalid continue token: continue key is not valid")

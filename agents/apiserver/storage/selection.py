@@ -10,9 +10,10 @@ from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import bad_request
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Sequence
 
     from podwire.agents.apiserver.storage.entries import Entry
+    from podwire.emulator.kube.apimachinery.options import ListOptions
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 # Objects and stored bytes per chunk: 5 to 20 ms of selecting, converting and encoding.
@@ -31,17 +32,14 @@ class Selection(NamedTuple):
 
     @classmethod
     def parse(
-        cls, resource: ResourceType, namespace: str, name: str, query: Mapping[str, str]
+        cls, resource: ResourceType, namespace: str, name: str, options: ListOptions
     ) -> Selection:
-        """Parse the selectors in ``query``; raises StatusError 400 for an invalid one."""
+        """Parse the selectors; raises StatusError 400 for an invalid one."""
         prefix = f"{namespace}/" if namespace else ""
         try:
-            by_label = labels.parse(query.get("labelSelector") or "")
-        except labels.SelectorError as error:
-            raise bad_request(str(error)) from None
-        known = fieldselector.selectable_fields(resource, {})
-        try:
-            by_field = fieldselector.parse(query.get("fieldSelector") or "", known)
+            by_label = labels.parse(options.label_selector)
+            known = fieldselector.selectable_fields(resource, {})
+            by_field = fieldselector.parse(options.field_selector, known)
         except labels.SelectorError as error:
             raise bad_request(str(error)) from None
         if name:
@@ -71,11 +69,6 @@ class Selection(NamedTuple):
         if (alias := self.resource.alias) is not None:
             fields = {**fields, _NAME: alias.shown_name(fields[_NAME])}
         return self.fields.matches(fields)
-
-    @property
-    def place(self) -> str:
-        """The collection: where its objects are kept, and the namespace."""
-        return f"{self.resource.directory} {self.prefix}"
 
     @property
     def selects(self) -> bool:

@@ -20,16 +20,18 @@ from podwire.emulator.kube.apimachinery.objects import (
     drop_nulls,
     items,
     name_of,
+    namespace_of,
     omit_empty_metadata,
     sub,
 )
-from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339, rfc3339
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.options import DeleteOptions
     from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 _SERVER_OWNED = ("selfLink", "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds")
@@ -39,12 +41,10 @@ _KEPT_IN_UPDATES = (
     "namespace",
     "uid",
     "creationTimestamp",
-    "deletionTimestamp",
-    "deletionGracePeriodSeconds",
     "generation",
-    "generateName",
     "resourceVersion",
 )
+_OF_DELETIONS = ("deletionTimestamp", "deletionGracePeriodSeconds")
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 
@@ -58,6 +58,10 @@ class InvalidObjectError(errors.StatusError):
         error = errors.invalid(resource.kind, resource.group, name_of(new), found)
         super().__init__(error.code, error.reason, error.message, error.details)
         self.new, self.old, self.found = new, old, found
+
+
+def _nothing() -> None:
+    """Track no fields."""
 
 
 def _begin(resource: ResourceType, new: Object, old: Object | None) -> None:
@@ -75,11 +79,17 @@ def new_uid(rng: random.Random) -> str:
 
 
 def prepare_create(
-    resource: ResourceType, obj: Object, *, namespace: str, now: float, rng: random.Random
+    resource: ResourceType,
+    obj: Object,
+    *,
+    namespace: str,
+    now: float,
+    rng: random.Random,
+    track: Callable[[], None] = _nothing,
 ) -> None:
     """Fill a new object in place: names, identity, defaults, first status.
 
-    Raises StatusError 400 or 422.
+    ``track`` is called once it has the fields that its author owns.  Raises StatusError 400 or 422.
     """
     strategy = resource.strategy
     meta = sub(obj, "metadata")
@@ -106,7 +116,7 @@ def prepare_create(
     obj["kind"], obj["apiVersion"] = resource.kind, resource.group_version
     if resource.subresource("status") is not None and not resource.strategy.has_first_status:
         obj.pop("status", None)
-    complete_create(resource, obj)
+    complete_create(resource, obj, track)
 
 
 def check_namespace(
@@ -129,12 +139,19 @@ def check_namespace(
     )
 
 
-def complete_create(resource: ResourceType, obj: Object) -> None:
+def complete_create(
+    resource: ResourceType, obj: Object, track: Callable[[], None] = _nothing
+) -> None:
     """Complete a new object, which has its identity, in place; StatusError 422."""
     strategy = resource.strategy
     omit_empty_metadata(obj)
     strategy.set_defaults(obj)
-    strategy.prepare_for_create(obj)
+    if strategy.has_schema:  # its preparation only prunes
+        strategy.prepare_for_create(obj)
+        track()
+    else:
+        track()
+        strategy.prepare_for_create(obj)
     # The status of a custom resource is absent at first: its schema may want something in it.
     if resource.subresource("status") is not None and not strategy.has_schema:
         obj.setdefault("status", {})
@@ -164,62 +181,34 @@ def prepare_update(
 ) -> Object:
     """The object to store when ``old`` is replaced by ``new``; neither is changed.
 
-    It may share parts with ``old``.  Of a ``new`` one that ``is_given``, those members are used up
-    that are not those of ``old``.  Raises StatusError 400, 409 or 422.
+    ``new`` is of the subresource's kind, or of the resource's own.  The result may share parts with
+    ``old``.  Of a ``new`` one that ``is_given``, those members are used up that are not those of
+    ``old``.  Raises StatusError 400, 409 or 422.
     """
-    strategy = resource.strategy
+    strategy, had = resource.strategy, old["metadata"]
+    part = resource.subresource(subresource) if subresource else None
+    _check_version(resource, new, old)
+    if part is not None and part.store is not None and new.get("kind") == part.kind:
+        new, is_given = part.store(new, old), False
+        if part.show is None:
+            return new
     if subresource == "status":
         # The rest stays as it is.
-        new = {part: new[part] for part in ("metadata", "status") if part in new}
-    keeps_nulls = strategy.has_schema or strategy.keeps_nulls
-    copied = copy_json if keeps_nulls else copy_without_nulls
-    if subresource == "binding":
-        # The server itself has made it of the old one, and nothing completes it.
-        out: Object = {**new, "metadata": copied(new["metadata"])}
-    elif is_given:
-        out = {k: copied(v) if v is old.get(k) else v for k, v in new.items()}
-        if not keeps_nulls:
-            drop_nulls(out)
+        new = {member: new[member] for member in ("metadata", "status") if member in new}
+    out = _with_identity(resource, new, old, is_given=is_given)
+    is_ordinary = part is None or part.show is not None
+    if part is None or is_ordinary:
+        _prepare_ordinary(resource, out, old)
+    elif part.store is not None:
+        out = part.store(out, old)
     else:
-        out = copied(new)
-    meta, had = sub(out, "metadata"), old["metadata"]
-    drop_nulls(meta)
-    omit_empty_metadata(out)
-    _check_preconditions(resource, meta, old)
-    out["kind"], out["apiVersion"] = resource.kind, resource.group_version
-    meta.pop("selfLink", None)
-    if "managedFields" not in meta and "managedFields" in had:
-        meta["managedFields"] = copy_json(had["managedFields"])
-    for key in _KEPT_IN_UPDATES:
-        if key in had:
-            meta[key] = had[key]
-        else:
-            meta.pop(key, None)
-    if subresource == "status":
-        out = _status_update(resource, out, old)
-        if strategy.has_schema:
-            strategy.prepare_for_update(out, old)
-            strategy.set_defaults(out)
-    elif subresource == "binding":
-        return out
-    elif (part := resource.subresource(subresource)) is not None and part.update is not None:
-        return part.update(out, old)
-    else:
-        if resource.subresource("status") is not None:
-            if "status" in old:
-                out["status"] = copy_json(old["status"])
-            else:
-                out.pop("status", None)
-        if not subresource:
-            strategy.prepare_for_update(out, old)
-        strategy.set_defaults(out)
-        _begin(resource, out, old)
-        if strategy.has_generation and _intent(resource, out) != _intent(resource, old):
-            meta["generation"] = (had.get("generation") or 0) + 1
+        out = _store_status(resource, out, old)
     found: list[FieldError] = []
-    if meta != had:
+    if (meta := out["metadata"]) != had:
         found = _check_metadata(resource, out) + _new_finalizers(meta, had)
-    if subresource != "status" or strategy.has_schema:
+        changed = (key for key in _OF_DELETIONS if meta.get(key) != had.get(key))
+        found += [fe.invalid(f"metadata.{key}", meta[key], fe.IMMUTABLE) for key in changed]
+    if is_ordinary or strategy.has_schema:
         wrong = strategy.validate(out)
         if wrong:
             # An object that an earlier release stored may be invalid today, and must stay usable.
@@ -232,23 +221,84 @@ def prepare_update(
     return out
 
 
-def _check_preconditions(resource: ResourceType, meta: Object, old: Object) -> None:
-    """Raise StatusError if an update's metadata names another object or version than ``old``."""
-    name, had = name_of(old), old["metadata"]
-    if meta.get("uid") and meta["uid"] != had.get("uid"):
-        raise errors.conflict(
-            resource.plural,
-            resource.group,
-            name,
-            f"Precondition failed: UID in precondition: {meta['uid']}, "
-            f"UID in object meta: {had.get('uid')}",
-        )
-    if meta.get("resourceVersion") not in (None, "", had.get("resourceVersion")):
-        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
-    if meta.get("name") not in (None, "", name):
-        raise errors.other_name(meta["name"], name)
-    if resource.namespaced and meta.get("namespace") not in (None, "", had.get("namespace")):
+def _with_identity(resource: ResourceType, new: Object, old: Object, *, is_given: bool) -> Object:
+    """Return a copy of ``new`` with the metadata that only the server writes."""
+    keeps_nulls = resource.strategy.has_schema or resource.strategy.keeps_nulls
+    copied = copy_json if keeps_nulls else copy_without_nulls
+    if is_given:
+        out: Object = {k: copied(v) if v is old.get(k) else v for k, v in new.items()}
+        if not keeps_nulls:
+            drop_nulls(out)
+    else:
+        out = copied(new)
+    meta, had = sub(out, "metadata"), old["metadata"]
+    drop_nulls(meta)
+    omit_empty_metadata(out)
+    out["kind"], out["apiVersion"] = resource.kind, resource.group_version
+    meta.pop("selfLink", None)
+    if "managedFields" not in meta and "managedFields" in had:
+        meta["managedFields"] = copy_json(had["managedFields"])
+    for key in _KEPT_IN_UPDATES:
+        if key in had:
+            meta[key] = had[key]
+        else:
+            meta.pop(key, None)
+    if "deletionTimestamp" in had:
+        meta["deletionTimestamp"] = had["deletionTimestamp"]
+    if "deletionGracePeriodSeconds" in had:
+        meta.setdefault("deletionGracePeriodSeconds", had["deletionGracePeriodSeconds"])
+    return out
+
+
+def _prepare_ordinary(resource: ResourceType, new: Object, old: Object) -> None:
+    """Complete an update of the object itself in place; it cannot change a separate status."""
+    strategy = resource.strategy
+    if resource.subresource("status") is not None:
+        if "status" in old:
+            new["status"] = copy_json(old["status"])
+        else:
+            new.pop("status", None)
+    strategy.prepare_for_update(new, old)
+    strategy.set_defaults(new)
+    _begin(resource, new, old)
+    if strategy.has_generation and _intent(resource, new) != _intent(resource, old):
+        new["metadata"]["generation"] = (old["metadata"].get("generation") or 0) + 1
+
+
+def check_identity(resource: ResourceType, obj: Object, namespace: str, name: str) -> None:
+    """Raise StatusError 400 if a request's body names another object than its path."""
+    if resource.namespaced and namespace_of(obj) not in ("", namespace):
         raise errors.other_namespace()
+    if name_of(obj) != name:
+        raise errors.other_name(name_of(obj), name)
+
+
+def check_preconditions(
+    resource: ResourceType,
+    name: str,
+    metadata: Object,
+    *,
+    uid: str | None,
+    resource_version: str | None = None,
+) -> None:
+    """Raise StatusError 409 if a request is for another object or version than the stored one."""
+    for what, wanted, stored in (
+        ("UID", uid, metadata.get("uid", "")),
+        ("ResourceVersion", resource_version, metadata.get("resourceVersion", "")),
+    ):
+        if wanted is not None and wanted != stored:
+            why = f"{what} in precondition: {wanted}, {what} in object meta: {stored}"
+            raise errors.conflict(
+                resource.plural, resource.group, name, f"Precondition failed: {why}"
+            )
+
+
+def _check_version(resource: ResourceType, new: Object, old: Object) -> None:
+    """Raise StatusError 409 if an update was made for another object or version than ``old``."""
+    meta, had, name = new.get("metadata") or {}, old["metadata"], name_of(old)
+    check_preconditions(resource, name, had, uid=meta.get("uid") or None)
+    if meta.get("resourceVersion") not in (None, "", "0", had.get("resourceVersion")):
+        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
 
 def _new_finalizers(meta: Object, had: Object) -> list[FieldError]:
@@ -284,7 +334,7 @@ def _intent(resource: ResourceType, obj: Object) -> Object:
     return intent
 
 
-def _status_update(resource: ResourceType, new: Object, old: Object) -> Object:
+def _store_status(resource: ResourceType, new: Object, old: Object) -> Object:
     """``old`` with the status of ``new``; of a built-in kind, they share the other fields."""
     out: Object = {**old, "metadata": {**old["metadata"]}}
     if not resource.schema:
@@ -293,22 +343,15 @@ def _status_update(resource: ResourceType, new: Object, old: Object) -> Object:
         out["status"] = new["status"]
     else:
         out.pop("status", None)
-    for key in (*resource.strategy.status_metadata, "finalizers", "managedFields"):
+    for key in (*resource.strategy.status_metadata, "managedFields"):
         if key in new["metadata"]:
             out["metadata"][key] = new["metadata"][key]
         else:
             out["metadata"].pop(key, None)
+    if resource.strategy.has_schema:
+        resource.strategy.prepare_for_update(out, old)
+        resource.strategy.set_defaults(out)
     return out
-
-
-class DeleteOptions(NamedTuple):
-    """A DELETE's body."""
-
-    grace_s: int | None = None
-    policy: str = ""
-    uid: str = ""
-    resource_version: str = ""
-    dry_run: bool = False
 
 
 class Deletion(NamedTuple):
@@ -318,51 +361,20 @@ class Deletion(NamedTuple):
     obj: Object | None
 
 
-def delete_options(body: Any) -> DeleteOptions:
-    """Read DeleteOptions; StatusError 400/422 for a bad one."""
-    if not isinstance(body, dict):
-        return DeleteOptions()
-    grace = body.get("gracePeriodSeconds")
-    if grace is not None and (not isinstance(grace, int) or isinstance(grace, bool)):
-        raise errors.bad_request("gracePeriodSeconds must be an integer")
-    policy = body.get("propagationPolicy") or ""
-    if not policy and body.get("orphanDependents") is not None:
-        policy = "Orphan" if body["orphanDependents"] else "Background"
-    if policy not in ("", "Background", "Foreground", "Orphan"):
-        known = ("Foreground", "Background", "Orphan", "nil")
-        raise errors.invalid(
-            "DeleteOptions",
-            "meta.k8s.io",
-            "",
-            [fe.not_supported("propagationPolicy", policy, known)],
-        )
-    conditions = body.get("preconditions") or {}
-    return DeleteOptions(
-        grace,
-        policy,
-        str(conditions.get("uid") or ""),
-        str(conditions.get("resourceVersion") or ""),
-        bool(body.get("dryRun")),
-    )
-
-
 def plan_delete(
     resource: ResourceType, old: Object, options: DeleteOptions, now: float
 ) -> Deletion:
     """Decide what a DELETE does to an object.  Raises StatusError 409 for failed preconditions."""
     meta, strategy = old["metadata"], resource.strategy
-    for asked, have, what in (
-        (options.uid, meta.get("uid"), "UID"),
-        (options.resource_version, meta.get("resourceVersion"), "ResourceVersion"),
-    ):
-        if asked and asked != have:
-            raise errors.conflict(
-                resource.plural,
-                resource.group,
-                name_of(old),
-                f"Precondition failed: {what} in precondition: {asked}, "
-                f"{what} in object meta: {have}",
-            )
+    check_preconditions(
+        resource, name_of(old), meta, uid=options.uid, resource_version=options.resource_version
+    )
+    before, asked = meta.get("deletionGracePeriodSeconds"), options.grace_period_seconds
+    if asked is not None and asked < 0:
+        asked = 1
+    grace = strategy.grace_period_s(old, asked)
+    if before and grace >= before:  # while a grace period runs, a request can only shorten it
+        return Deletion(False, None)
     finalizers = [f for f in meta.get("finalizers") or [] if f not in (FOREGROUND, ORPHAN)]
     kept = [f for f in meta.get("finalizers") or [] if f in (FOREGROUND, ORPHAN)]
     if options.policy == "Foreground":
@@ -374,7 +386,6 @@ def plan_delete(
     elif strategy.orphans_by_default and not kept and not meta.get("deletionTimestamp"):
         kept = [ORPHAN]
     finalizers += kept
-    grace = strategy.grace_period_s(old, options.grace_s)
     if not finalizers and grace == 0 and not _spec_finalizers(resource, old):
         return Deletion(True, None)
     out: Object = copy_json(old)
@@ -383,15 +394,16 @@ def plan_delete(
         new["finalizers"] = finalizers
     else:
         new.pop("finalizers", None)
-    before = meta.get("deletionGracePeriodSeconds")
     if not meta.get("deletionTimestamp"):
         new["deletionTimestamp"] = rfc3339(now + grace)
         new["deletionGracePeriodSeconds"] = grace
         if "generation" in new:
             new["generation"] += 1
-    elif before is not None and grace < before and options.grace_s is not None:
-        new["deletionTimestamp"] = rfc3339(now + grace)
-        new["deletionGracePeriodSeconds"] = grace
+    elif before and grace < before:
+        # The shorter period counts from the first request.
+        ends_at = (parse_rfc3339(meta["deletionTimestamp"]) or now) - before + grace
+        new["deletionTimestamp"] = rfc3339(max(ends_at, now))
+        new["deletionGracePeriodSeconds"] = grace if ends_at >= now else min(grace, 1)
     strategy.prepare_for_delete(out)
     return Deletion(False, None if out == old else out)
 

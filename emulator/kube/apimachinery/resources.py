@@ -68,8 +68,10 @@ ALL: Final = ("all",)
 class Subresource(NamedTuple):
     """``pods/log``: its own kind and group-version where they differ from the parent's.
 
-    ``update(new, old)`` is the object to store for one that changes a part of it only; it raises
-    StatusError.
+    A part that clients write is at most two functions, which leave their arguments unchanged.
+    ``show(obj)`` returns the part, by default the whole object.  ``store(new, old)`` returns the
+    object with that part replaced, or raises StatusError.  A part with ``show`` is a view: its
+    write is an ordinary update of the object.  The others write what no ordinary update may.
     """
 
     name: str
@@ -77,11 +79,28 @@ class Subresource(NamedTuple):
     kind: str = ""
     group: str = ""
     version: str = ""
-    update: Callable[[Object, Object], Object] | None = None
+    # The type of requests' bodies, if it is not the parent's.
+    body: ResourceType | None = None
+    show: Callable[[Object], Object] | None = None
+    store: Callable[[Object, Object], Object] | None = None
+
+    @classmethod
+    def with_body(
+        cls,
+        name: str,
+        verbs: tuple[str, ...],
+        body: ResourceType,
+        *,
+        show: Callable[[Object], Object] | None = None,
+        store: Callable[[Object, Object], Object] | None = None,
+    ) -> Subresource:
+        """Return a subresource of a separate kind."""
+        version = body.version if body.group else ""
+        return cls(name, verbs, body.kind, body.group, version, body, show, store)
 
 
+# Its ``store`` depends on the kind's strategy, and is in ``lifecycle.py``.
 STATUS: Final = Subresource("status", READ_WRITE)
-SCALE: Final = Subresource("scale", READ_WRITE, "Scale", "autoscaling", "v1")
 
 
 def proxy(kind: str) -> Subresource:
@@ -185,7 +204,7 @@ class Strategy(NamedTuple):
     # Whether it also counts changes of annotations, which the kind's controller passes on.
     counts_annotations: bool = False
     # Members of metadata that a write to ``/status`` may change.
-    status_metadata: tuple[str, ...] = ("annotations", "labels")
+    status_metadata: tuple[str, ...] = ("annotations", "labels", "finalizers", "ownerReferences")
     # What field selectors may name besides name and namespace; false and 0 are values, None is "".
     selectable_fields: Callable[[Object], dict[str, Any]] = _no_fields
     # Whether a PUT may leave out which version it replaces.

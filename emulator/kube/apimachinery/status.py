@@ -74,6 +74,12 @@ def _details(name: str, group: str, kind: str, **more: Any) -> dict[str, Any]:
     return out
 
 
+def deleted(resource: str, group: str, name: str, metadata: Object) -> Object:
+    """The Status that confirms the removal of an object."""
+    details = _details(name, group, resource, uid=metadata.get("uid", ""))
+    return status_object("Success", details=details)
+
+
 def not_found(resource: str, group: str, name: str) -> StatusError:
     """404 of an object."""
     text = f'{qualified(resource, group)} "{name}" not found'
@@ -113,11 +119,6 @@ def invalid(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> S
         f'{qualified(kind, group)} "{name}" is invalid: {joined}',
         _details(name, group, kind, causes=causes),
     )
-
-
-def invalid_options(kind: str, problem: str) -> StatusError:
-    """422 for a query parameter; ``kind`` is the options' type, such as ``ListOptions``."""
-    return StatusError(422, "Invalid", f'{kind}.meta.k8s.io "" is invalid: {problem}')
 
 
 def bad_request(message: str) -> StatusError:

@@ -91,7 +91,7 @@ class Handler:
         response = files.serve(request, parts)
         # The API server's cookie would be sent to every other port.
         response.headers.popall("Set-Cookie", None)
-        if "token" in request.query:
+        if "token" in request.connection.query:
             response.headers["Cache-Control"] = "no-store"
         return response
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 # Plants warnings in the API server, in a node and in a command, in every process that loads them.
 PLANTED = """
 import functools, os, warnings
-from podwire.agents.apiserver.handlers.rest import Rest
+from podwire.agents.apiserver.handlers.writes import Write
 from podwire.agents.kubelet import container
 
 def plant(owner, name):
@@ -33,7 +33,7 @@ def plant(owner, name):
 
     setattr(owner, name, warning)
 
-plant(Rest, "read_object")
+plant(Write, "create")
 plant(container, "run_command")
 """
 USER_TESTS = """

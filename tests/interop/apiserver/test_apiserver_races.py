@@ -13,7 +13,7 @@ from aiohttp import web
 
 from podwire.agents.apiserver.config import MAX_WATCH_BACKLOG
 from podwire.agents.apiserver.handlers import watch_stream
-from podwire.agents.apiserver.handlers.watch_stream import Watcher, WatchRequest
+from podwire.agents.apiserver.handlers.watch_stream import Watch, Watcher
 from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.registry.objects import Objects
@@ -26,7 +26,7 @@ from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.kube.apimachinery.fieldselector import FieldSelector
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
+from podwire.emulator.kube.apimachinery.options import DeleteOptions, ListOptions
 from podwire.emulator.kube.apimachinery.resources import Registry
 from podwire.emulator.kube.apimachinery.status import StatusError, unavailable
 from tests.support.apiserver.api_servers import TOKEN, MemoryStore, api_server
@@ -182,8 +182,7 @@ async def test_a_bookmark_never_overtakes_an_event(
     """Its timer may expire in the same event loop iteration in which a change arrives."""
     monkeypatch.setattr(watch_stream, "next_tick", lambda now, period_s: now)
     lines, loop = Lines(), asyncio.get_running_loop()
-    asked = WatchRequest({"allowWatchBookmarks": "true"}, seeded_rng(1, "bookmarks"))
-    asked.timeout_s = 0.2
+    options = ListOptions(allow_watch_bookmarks=True)
     watcher = Watcher(lambda _: True)
 
     def change(revision: int, turns: int) -> None:
@@ -197,7 +196,9 @@ async def test_a_bookmark_never_overtakes_an_event(
 
     change(1001, 0)
     stream: Any = lines
-    await watch_stream._pump(stream, stream.write, watcher, setup.cache, asked, stream)
+    await watch_stream._pump(
+        stream, stream.write, watcher, setup.cache, Watch(options, EVERY_MAP, stream, 0.2)
+    )
     order = [(revision, kind == "BOOKMARK") for kind, revision in lines.words]
     assert {kind for kind, _ in lines.words} == {"ADDED", "BOOKMARK"}
     assert order == sorted(order)
@@ -213,9 +214,11 @@ async def test_a_watch_that_falls_behind_gets_an_expired_error_and_closes(setup:
     stream: Any = Stream()
     watcher = Watcher(lambda _: True)
     watcher.deliver(None)
-    asked = WatchRequest({"timeoutSeconds": "60"}, seeded_rng(1, "lost"))
+    options = ListOptions()
     async with asyncio.timeout(30):
-        await watch_stream._pump(stream, stream.write, watcher, setup.cache, asked, stream)
+        await watch_stream._pump(
+            stream, stream.write, watcher, setup.cache, Watch(options, EVERY_MAP, stream, 60)
+        )
     (line,) = written
     told = json.loads(line)
     assert (told["type"], told["object"]["code"], told["object"]["reason"]) == (
@@ -233,10 +236,9 @@ async def test_a_client_that_leaves_is_soon_forgotten(
     bucket = setup.cache.bucket(MAPS.directory)
 
     async def watch(request: web.Request) -> web.StreamResponse:
-        form = Form(MAPS, accepted("application/json", kinds=OBJECT_KINDS), {}, lambda: 1.7e9)
-        asked = WatchRequest({}, seeded_rng(1, "leaving"))
-        args = (request, setup.cache, MAPS.directory, asked, form)
-        return await watch_stream.serve(*args, EVERY_MAP)
+        form = Form(MAPS, accepted("application/json", kinds=OBJECT_KINDS), lambda: 1.7e9)
+        watch = Watch(ListOptions(), EVERY_MAP, form, 1800)
+        return await watch_stream.serve(request, setup.cache, watch)
 
     app = web.Application()
     app.router.add_get("/", watch)

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.storage.lists import ListPages
-from podwire.emulator.base.rng import seeded_rng
+from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
 from tests.support.apiserver.api_servers import TOKEN, RunningApiServer, api_server
 from tests.support.builders import pod
 
@@ -180,23 +179,22 @@ async def test_delete_options_of_the_query_are_checked_too(session: aiohttp.Clie
     assert (await ask(session, "GET", f"{path}/m"))[0] == 200
 
 
-async def test_a_continue_token_is_valid_only_for_its_list(
+async def test_a_continue_token_outlasts_the_snapshots_of_other_lists(
     session: aiohttp.ClientSession,
 ) -> None:
+    maps = f"{CORE}/configmaps"
     for name in "abc":
-        await ask(session, "POST", f"{CORE}/configmaps", {"metadata": {"name": name}})
-    _, page = await ask(session, "GET", f"{CORE}/configmaps?limit=1")
+        await ask(session, "POST", maps, {"metadata": {"name": name}})
+    _, page = await ask(session, "GET", f"{maps}?limit=1")
     token = page["metadata"]["continue"]
-    code, said = await ask(session, "GET", f"{CORE}/secrets?limit=1&continue={token}")
-    assert (code, said["reason"]) == (400, "BadRequest")
-    code, rest = await ask(session, "GET", f"{CORE}/configmaps?continue={token}")
+    await ask(session, "DELETE", f"{maps}/b")
+    for number in range(MAX_LIST_SNAPSHOTS + 1):
+        await ask(session, "POST", maps, {"metadata": {"name": f"later-{number}"}})
+        await ask(session, "GET", f"{maps}?limit=1")
+    _, rest = await ask(session, "GET", f"{maps}?continue={token}")
     assert [item["metadata"]["name"] for item in rest["items"]] == ["b", "c"]
-
-
-def test_continue_tokens_from_before_a_restart_are_invalid() -> None:
-    first, second = (ListPages(seeded_rng(seed, "pages")) for seed in (1, 2))
-    tokens = [pages._keep(7, "list", []) for pages in (first, second)]
-    assert tokens[0] != tokens[1]
+    code, said = await ask(session, "GET", f"{maps}?continue={token[1:]}")
+    assert (code, said["reason"]) == (400, "BadRequest")
 
 
 async def test_unusual_json_is_handled_with_clear_messages(session: aiohttp.ClientSession) -> None:

@@ -58,7 +58,7 @@ async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
     async with (
         api_server(tmp_path, rbac=True, component_key=KEY) as world,
         api_hub(access(world), tmp_path / "hub", world.pki.cert, world.pki.key) as hub,
-        RestClient(access(world)) as direct,
+        RestClient(access(world), user_agent="kubelet") as direct,
         node_client(hub) as node,
     ):
         yield Machine(world, hub, direct, node)

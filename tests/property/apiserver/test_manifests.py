@@ -83,13 +83,8 @@ def objects(type_name: str, depth: int) -> st.SearchStrategy[Any]:
 
 def store(kind: ResourceType, data: bytes, media: str) -> Any:
     """Return what the API server stores for a request body, or raise StatusError."""
-    obj, _ = body.check_object(
-        body.decode(data, media, kind.schema, kind.kind),
-        kind=kind.kind,
-        group_version=kind.group_version,
-        schema=kind.schema,
-        mode="Warn",
-    )
+    obj = body.decode(data, media, kind)
+    body.check_object(obj, kind, "Warn")
     prepare_create(kind, obj, namespace="default", now=NOW_S, rng=random.Random(1))
     table(kind.printer, [obj], NOW_S, {}, TableOptions("Object", True, "v1"))
     if kind.kind in READERS:

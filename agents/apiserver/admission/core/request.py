@@ -144,6 +144,7 @@ def gvk(resource: ResourceType, version: str, obj: Object | None) -> Object:
 def attributes(request: AdmissionRequest, version: str, uid: str) -> Object:
     """``request`` of an AdmissionReview, and in expressions, without the objects."""
     resource, user = request.resource, request.request_info.user
+    options = request.request_info.options
     found: Object = {
         "uid": uid,
         "kind": gvk(resource, version, request.shown),
@@ -162,7 +163,7 @@ def attributes(request: AdmissionRequest, version: str, uid: str) -> Object:
             "extra": {key: list(values) for key, values in user.extra},
         },
         "dryRun": request.request_info.dry_run,
-        "options": request.request_info.options,
+        "options": None if options is None else options.as_object(),
     }  # fmt: skip
     if request.subresource:
         found["subResource"] = found["requestSubResource"] = request.subresource

@@ -1,7 +1,4 @@
-"""The authorization attributes of a request: a verb on a resource or on a path.
-
-Source: k8s.io/apiserver pkg/endpoints/request/requestinfo.go.
-"""
+"""The authorization attributes of a request: a verb on a resource or on a path."""
 
 from __future__ import annotations
 
@@ -10,22 +7,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.kube.apimachinery.status import StatusError, forbidden
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.emulator.kube.apimachinery.routes import Route
 
-_VERBS: Final = {
-    "POST": "create",
-    "GET": "get",
-    "HEAD": "get",
-    "PUT": "update",
-    "PATCH": "patch",
-    "DELETE": "delete",
-}
-# Old paths that begin with what to do: ``/api/v1/watch/pods``.
-_VERBS_IN_PATHS: Final = ("proxy", "watch")
-# What follows a namespace's name and is no resource in it.
-_OF_NAMESPACES: Final = ("status", "finalize")
 # In messages, so that no browser takes a name for a tag.
 _ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
@@ -57,36 +41,17 @@ class Attributes(NamedTuple):
         return f'{self.verb} resource "{self.full_resource}" in API group "{self.group}" {where}'
 
 
-def attributes_of(method: str, path: str, query: Mapping[str, str]) -> Attributes:
+def attributes_of(method: str, path: str, route: Route | None) -> Attributes:
     """The attributes of an HTTP request."""
-    parts = [part for part in path.split("/") if part]
-    fixed = {"api": 2, "apis": 3}.get(parts[0] if parts else "", 0)
-    if not fixed or len(parts) <= fixed:
+    if route is None:
         return Attributes(method.lower(), path=path)
-    group = parts[1] if fixed == 3 else ""
-    rest, verb = parts[fixed:], _VERBS.get(method, "")
-    in_path = rest[0] in _VERBS_IN_PATHS and len(rest) > 1
-    if in_path:
-        verb, *rest = rest
-    namespace = ""
-    if rest[0] == "namespaces" and len(rest) > 1:
-        namespace = rest[1]
-        if len(rest) > 2 and rest[2] not in _OF_NAMESPACES:
-            rest = rest[2:]
-    resource, name, subresource = (*rest, "", "")[:3]
-    if verb == "proxy":
-        subresource = ""
-    if name:
-        return Attributes(verb, group, resource, subresource, name, namespace)
-    selector = ""
-    if verb == "get":
-        verb = "watch" if query.get("watch") in ("true", "1") else "list"
+    verb, name, namespace, fields = route.verb, route.name, route.namespace, route.field_selector
+    if route.resource == "namespaces":  # a namespace is inside itself
+        namespace = namespace or name
     if verb in ("list", "watch"):
-        selector = query.get("fieldSelector") or ""
-        name = selected(selector, "metadata.name")
-    elif verb == "delete":
-        verb = "deletecollection"
-    return Attributes(verb, group, resource, subresource, name, namespace, fields=selector)
+        name = name or selected(fields, "metadata.name")
+    subresource = "" if verb == "proxy" else route.subresource
+    return Attributes(verb, route.group, route.resource, subresource, name, namespace, "", fields)
 
 
 def selected(selector: str, field: str) -> str:

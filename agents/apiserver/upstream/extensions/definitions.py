@@ -10,8 +10,8 @@ from podwire.agents.apiserver.upstream.extensions.copies import entry_of
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
 from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.informer import Informer

@@ -14,6 +14,7 @@ from podwire.agents.apiserver.upstream.extensions.core import webhooks
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of, parse_json
+from podwire.emulator.kube.apimachinery.resources import ResourceType
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
@@ -153,11 +154,9 @@ class Webhook:
         # These fields are in the installed definition, so the real API server has not pruned them.
         unknown = bodies.check_fields(
             new,
-            kind=kind,
-            group_version=resource.api_version,
-            schema="",
-            mode=dig(request, "options", "fieldValidation") or "Warn",
-            unknown=lambda _: tuple(map(dotted, verdict.unknown)),
+            ResourceType(resource.group, resource.version, kind, resource.plural),
+            dig(request, "options", "fieldValidation") or "Warn",
+            lambda _: tuple(map(dotted, verdict.unknown)),
         )
         require_valid(verdict, kind, resource.group, name_of(new))
         return (*unknown, *verdict.warnings)

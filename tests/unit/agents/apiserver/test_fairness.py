@@ -52,7 +52,7 @@ async def most_between_turns(work: Awaitable[Any], done: Callable[[], int]) -> i
 async def test_a_list_of_thousands_of_pods_is_encoded_in_parts(kind: str) -> None:
     pods = entries(2000)
     accepted = Accepted(JSON, kind, "meta.k8s.io" if kind else "", "v1" if kind else "")
-    form = Form(POD, accepted, {}, lambda: 1.7e9)
+    form = Form(POD, accepted, lambda: 1.7e9)
     bodies: list[bytes] = []
 
     async def encode() -> None:

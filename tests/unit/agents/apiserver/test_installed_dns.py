@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.apiserver.inside import InsideAccess
+from podwire.agents.apiserver.journal.core.actors import CONTROL_PLANE_AGENT
 from podwire.agents.apiserver.registry.installed_dns import inherit_address, is_replaced_by
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.emulator.kube.client.config import KubeConfig
@@ -55,8 +56,12 @@ def test_a_service_of_the_same_name_gets_the_address() -> None:
 async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: Path) -> None:
     inside, config = InsideAccess(), KubeConfig("https://127.0.0.1:1", token=TOKEN)
     wanted = service("kube-dns", namespace="kube-system", port=53)
-    async with api_server(tmp_path, inside=inside), inside.client(config) as client:
-        old = await client.create(SERVICES, wanted)
+    async with (
+        api_server(tmp_path, inside=inside),
+        inside.client(config, user_agent=CONTROL_PLANE_AGENT) as installer,
+        inside.client(config) as client,
+    ):
+        old = await installer.create(SERVICES, wanted)
         # The store responds before its watch reports that the old one is deleted.
         new = await client.create(SERVICES, wanted)
         assert new["metadata"]["uid"] != old["metadata"]["uid"]

@@ -215,17 +215,17 @@ async def test_large_definitions_and_their_documents_do_not_block_the_event_loop
 def test_too_many_values_are_rejected_in_each_format() -> None:
     numbers = ",".join("1" * (MAX_VALUES + 1))
     with pytest.raises(StatusError, match="more than 100000 values in one object"):
-        decode(f'{{"a":[{numbers}]}}'.encode(), JSON, "", "ConfigMap")
+        decode(f'{{"a":[{numbers}]}}'.encode(), JSON, CONFIG_MAP)
     with pytest.raises(StatusError, match="more than 100000 values"):
-        decode(f"a: [{numbers}]".encode(), YAML, "", "ConfigMap")
+        decode(f"a: [{numbers}]".encode(), YAML, CONFIG_MAP)
     with pytest.raises(StatusError, match="more than 100000 values in one object"):
         apply_patch(MERGE, f'{{"a":[{numbers}]}}'.encode(), {}, CONFIG_MAP)
     with pytest.raises(StatusError, match="more than 100000 values in one object"):
-        decode(b'{"a":[%b""]}' % (b'"",' * 2 * MAX_VALUES), JSON, "", "ConfigMap")
+        decode(b'{"a":[%b""]}' % (b'"",' * 2 * MAX_VALUES), JSON, CONFIG_MAP)
 
 
 def test_a_string_may_have_any_number_of_commas_brackets_and_quotes() -> None:
     text = '[{"a\\": 1}],' * MAX_VALUES
-    assert decode(json.dumps({"data": {"a": text}}).encode(), JSON, "", "ConfigMap") == {
+    assert decode(json.dumps({"data": {"a": text}}).encode(), JSON, CONFIG_MAP) == {
         "data": {"a": text}
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from multidict import MultiDict
 
 from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
@@ -24,6 +25,7 @@ from podwire.agents.apiserver.rbac.core.nodes import (
 )
 from podwire.agents.apiserver.rbac.core.policy import Policy
 from podwire.agents.apiserver.rbac.core.writes import check_write
+from podwire.emulator.kube.apimachinery.routes import route_of
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 Obj = dict[str, Any]
@@ -69,6 +71,8 @@ def policy_of(*objects: Obj) -> Policy:
         ("POST", "/apis/apps/v1", 'post path "/apis/apps/v1"'),
         ("GET", "/api/v1/pods", "list pods.  "),
         ("GET", "/api/v1/pods?watch=true", "watch pods.  "),
+        ("GET", "/api/v1/pods?watch=True", "watch pods.  "),
+        ("GET", "/api/v1/pods?watch=False", "list pods.  "),
         ("GET", "/api/v1/pods?fieldSelector=spec.nodeName=n,metadata.name=a", "list pods. a "),
         ("HEAD", "/api/v1/namespaces/red/pods/a", "get pods. a red"),
         ("DELETE", "/api/v1/namespaces/red/pods", "deletecollection pods.  red"),
@@ -84,7 +88,7 @@ def policy_of(*objects: Obj) -> Policy:
 def test_request_attributes(method: str, path: str, said: str) -> None:
     path, _, text = path.partition("?")
     query = dict(term.split("=", 1) for term in filter(None, text.split("&")))
-    found = attributes_of(method, path, query)
+    found = attributes_of(method, path, route_of(method, path, MultiDict(query)))
     if found.path:
         assert found.what == said
     else:

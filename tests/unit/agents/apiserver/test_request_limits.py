@@ -48,7 +48,7 @@ def test_copies_below_the_limit_are_made() -> None:
 )
 def test_excessive_aliases_are_rejected_wherever_yaml_is_read(text: str) -> None:
     with pytest.raises(StatusError, match="document contains excessive aliasing"):
-        decode(text.encode(), YAML, "", "ConfigMap")
+        decode(text.encode(), YAML, CONFIG_MAP)
     with pytest.raises(UsageError, match="document contains excessive aliasing"):
         load_yaml(text)
 

@@ -18,7 +18,8 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_selected_template,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
-from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.scale import SCALE
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError

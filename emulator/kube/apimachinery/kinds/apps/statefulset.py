@@ -24,7 +24,8 @@ from podwire.emulator.kube.apimachinery.objects import (
     set_default,
     sub,
 )
-from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.scale import SCALE
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError

@@ -107,7 +107,7 @@ KIND: Final = ResourceType(
     plural="certificatesigningrequests",
     namespaced=False,
     short_names=("csr",),
-    subresources=(Subresource("approval", READ_WRITE, update=_decide), STATUS),
+    subresources=(Subresource("approval", READ_WRITE, store=_decide), STATUS),
     schema="certificates.v1.CertificateSigningRequest",
     printer=Printer(
         (

@@ -28,6 +28,13 @@ def _prepare_for_update(new: Object, old: Object) -> None:
     sub(new, "spec")["finalizers"] = items(old, "spec", "finalizers")
 
 
+def _finalize(new: Object, old: Object) -> Object:
+    """``/finalize`` writes everything but the status, including ``spec.finalizers``."""
+    out = {**new, "spec": {"finalizers": items(new, "spec", "finalizers")}, "status": old["status"]}
+    _set_defaults(out)
+    return out
+
+
 def _prepare_for_delete(obj: Object) -> None:
     obj["metadata"].pop("deletionGracePeriodSeconds", None)
     sub(obj, "status")["phase"] = "Terminating"
@@ -41,7 +48,7 @@ KIND: Final = ResourceType(
     namespaced=False,
     short_names=("ns",),
     verbs=("create", "delete", "get", "list", "patch", "update", "watch"),
-    subresources=(Subresource("finalize", ("update",)), STATUS),
+    subresources=(Subresource("finalize", ("update",), store=_finalize), STATUS),
     schema="core.v1.Namespace",
     printer=printer_of(
         NAME, Column("Status", "The status of the namespace", cell=text_at("status", "phase")), AGE

@@ -6,6 +6,7 @@ import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.kinds.core import binding
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod
 from podwire.emulator.kube.apimachinery.kinds.core.podprinter import POD_PRINTER
 from podwire.emulator.kube.apimachinery.kinds.core.validation.podupdate import validate_pod_update
@@ -161,6 +162,9 @@ def _selectable_fields(obj: Object) -> dict[str, Any]:
     }
 
 
+_EVICTION: Final = ResourceType(
+    "policy", "v1", "Eviction", "evictions", schema="policy.v1.Eviction"
+)
 KIND: Final = ResourceType(
     group="",
     version="v1",
@@ -170,9 +174,9 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(
         Subresource("attach", _STREAM, "PodAttachOptions"),
-        Subresource("binding", CREATE_ONLY, "Binding"),
-        Subresource("ephemeralcontainers", READ_WRITE, update=update_ephemeral_containers),
-        Subresource("eviction", CREATE_ONLY, "Eviction", "policy", "v1"),
+        binding.SUBRESOURCE,
+        Subresource("ephemeralcontainers", READ_WRITE, store=update_ephemeral_containers),
+        Subresource.with_body("eviction", CREATE_ONLY, _EVICTION),
         Subresource("exec", _STREAM, "PodExecOptions"),
         Subresource("log", ("get",)),
         Subresource("portforward", _STREAM, "PodPortForwardOptions"),
@@ -192,6 +196,7 @@ KIND: Final = ResourceType(
         validate_update=validate_pod_update,
         admit=admit_pod,
         has_generation=True,
+        status_metadata=("annotations", "labels", "finalizers"),
         selectable_fields=_selectable_fields,
         return_deleted_object=True,
         grace_period_s=_grace_period_s,

@@ -12,15 +12,20 @@ from podwire.emulator.kube.apimachinery.resources import (
     Subresource,
 )
 
+_TOKEN_REQUEST: Final = ResourceType(
+    "authentication.k8s.io",
+    "v1",
+    "TokenRequest",
+    "tokenrequests",
+    schema="authentication.v1.TokenRequest",
+)
 KIND: Final = ResourceType(
     group="",
     version="v1",
     kind="ServiceAccount",
     plural="serviceaccounts",
     short_names=("sa",),
-    subresources=(
-        Subresource("token", CREATE_ONLY, "TokenRequest", "authentication.k8s.io", "v1"),
-    ),
+    subresources=(Subresource.with_body("token", CREATE_ONLY, _TOKEN_REQUEST),),
     schema="core.v1.ServiceAccount",
     printer=printer_of(
         NAME, Column("Secrets", "Number of secrets.", cell=count_at("secrets")), AGE

@@ -25,8 +25,6 @@ _FIELDS_NOT_ALLOWED: Final = (
 def update_ephemeral_containers(new: Object, old: Object) -> Object:
     """The pod ``old`` with the ephemeral containers of ``new``; raises StatusError 422."""
     out: Object = copy_json(old)
-    if "managedFields" in new["metadata"]:
-        out["metadata"]["managedFields"] = new["metadata"]["managedFields"]
     wanted = items(new, "spec", _KEY)
     if wanted:
         out["spec"][_KEY] = copy_json(wanted)
@@ -36,6 +34,8 @@ def update_ephemeral_containers(new: Object, old: Object) -> Object:
     found = _validate(out["spec"]) + _check_kept(items(out, "spec", _KEY), items(old, "spec", _KEY))
     if found:
         raise errors.invalid("Pod", "", name_of(old), found)
+    if out["spec"] != old["spec"]:
+        out["metadata"]["generation"] = out["metadata"].get("generation", 0) + 1
     return out
 
 

@@ -19,10 +19,12 @@ from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted, respond
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.cluster.multihost.hub.api.replica import FeedSource, feed_of
-from podwire.cluster.multihost.hub.api.routes import Route, is_watch, route
+from podwire.cluster.multihost.hub.api.routes import Route, route
 from podwire.cluster.multihost.hub.api.upstream import dial
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.base.http_head import encode_head
+from podwire.emulator.kube.apimachinery.options import ListOptions
+from podwire.emulator.kube.apimachinery.query import decode
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client import heartbeats
 from podwire.emulator.net.aio.relay import join
@@ -57,7 +59,7 @@ class Requests:
     ) -> None:
         """``upstream`` waits while the hub connects, and raises OSError if that fails."""
         self._server, self._registry, self._upstream, self._env = server, registry, upstream, env
-        self._pages = ListPages(env.rng)
+        self._pages = ListPages()
 
     async def handle(self, http: web.BaseRequest) -> web.StreamResponse:
         try:
@@ -87,14 +89,11 @@ class Requests:
             failure = await upstream.read(_target(http), _headers(http), kind, feed)
             if failure is not None:
                 return _response(failure)
-            form = Form(resource, Accepted(JSON), http.query, self._env.clock.time)
-            if is_watch(http.query):
-                options = watch_stream.WatchRequest(http.query, self._env.rng)
-                source = FeedSource(replica, feed)
-                return await watch_stream.serve(
-                    http, source, feed.directory, options, form, selection
-                )
-            page = self._pages.page(http.query, replica.buckets[feed], replica.revision, selection)
+            form = Form(resource, Accepted(JSON), self._env.clock.time)
+            if (options := decode(ListOptions, http.query)).watch:
+                watch = watch_stream.Watch.of(options, selection, form, self._env.rng)
+                return await watch_stream.serve(http, FeedSource(replica, feed), watch)
+            page = self._pages.page(options, replica.buckets[feed], replica.revision, selection)
             return respond(await form.many(*await page))
 
     async def _heartbeats(self, http: web.BaseRequest) -> NoReturn:

@@ -13,8 +13,9 @@ from podwire.emulator.kube.apimachinery import lifecycle
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
-from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, plan_delete
+from podwire.emulator.kube.apimachinery.lifecycle import plan_delete
 from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.quantity import canonical, parse
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -266,12 +267,12 @@ def test_deletion_waits_for_grace_and_finalizers() -> None:
     assert begun["metadata"]["deletionTimestamp"] == "1970-01-12T13:47:10Z"
     assert begun["metadata"]["deletionGracePeriodSeconds"] == 30
     assert plan_delete(PODS, begun, DeleteOptions(), NOW).obj is None
-    shorter = plan_delete(PODS, begun, DeleteOptions(grace_s=5), NOW).obj
+    shorter = plan_delete(PODS, begun, DeleteOptions(grace_period_seconds=5), NOW).obj
     assert shorter is not None
     assert shorter["metadata"]["deletionGracePeriodSeconds"] == 5
-    assert plan_delete(PODS, begun, DeleteOptions(grace_s=0), NOW).remove
+    assert plan_delete(PODS, begun, DeleteOptions(grace_period_seconds=0), NOW).remove
     kept = created(DEPLOYMENTS, deployment())
-    plan = plan_delete(DEPLOYMENTS, kept, DeleteOptions(policy="Foreground"), NOW)
+    plan = plan_delete(DEPLOYMENTS, kept, DeleteOptions(propagation_policy="Foreground"), NOW)
     assert plan.obj is not None
     assert plan.obj["metadata"]["finalizers"] == ["foregroundDeletion"]
     with pytest.raises(StatusError, match="Precondition failed: UID in precondition: x"):

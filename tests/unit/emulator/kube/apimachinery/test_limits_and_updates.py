@@ -16,11 +16,11 @@ from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.lifecycle import (
     InvalidObjectError,
-    delete_options,
     plan_delete,
     prepare_create,
     prepare_update,
 )
+from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.policy import quota
 from podwire.emulator.kube.apimachinery.status import StatusError
 from tests.generated.differential import kinds
@@ -141,7 +141,9 @@ def test_a_job_without_labels_has_those_of_its_pods() -> None:
     ],
 )
 def test_the_default_of_a_deletion(kind: str, options: Object, is_orphaning: bool) -> None:
-    plan = plan_delete(KINDS[kind], create(kind, {}), delete_options(options), now=0)
+    plan = plan_delete(
+        KINDS[kind], create(kind, {}), DeleteOptions.from_object(options or {}), now=0
+    )
     finalizers = [] if plan.remove else plan.obj["metadata"]["finalizers"]
     assert finalizers == (["orphan"] if is_orphaning else [])
 
