@@ -1,4 +1,4 @@
-"""The API server and the real kube-apiserver give the same verdicts, defaults and discovery."""
+"""The API server and the real kube-apiserver give the same verdicts, defaults and effects."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ import yaml
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.generated.requests.cases import generate
+from tests.generated.requests.judging import Judge
+from tests.generated.requests.servers import OUR_SETTINGS, REAL_FLAGS, install
 from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences, our_api_server
 from tests.support.apiserver.api_servers import SERVICE_RANGES
 from tests.support.apiserver.network_objects import NAME, OBJECTS
@@ -189,7 +192,7 @@ AHEAD = {
 @contextlib.contextmanager
 def both_servers(directories: pytest.TempPathFactory, ip_family: str) -> Iterator[Servers]:
     with (
-        real_api_server(directories.mktemp("real"), ip_family) as real,
+        real_api_server(directories.mktemp("real"), ip_family, rbac=True, flags=REAL_FLAGS) as real,
         our_api_server(directories.mktemp("ours"), ip_family) as ours,
     ):
         both = Servers(ours, real)
@@ -396,3 +399,15 @@ def test_requests_are_counted_with_the_same_labels(servers: Servers) -> None:
             }
         )
     assert found[0] == found[1] != set()
+
+
+# The last test, because its definitions and policies stay on the real server.
+def test_generated_requests(servers: Servers, tmp_path: Path) -> None:
+    with our_api_server(tmp_path, **OUR_SETTINGS) as ours:
+        both = Servers(ours, servers.real)
+        for each in both:
+            install(each)
+        with contextlib.closing(Judge(both)) as judge:
+            results = judge.results(map(generate, range(250)))
+            if any(result.differences for result in results):
+                pytest.fail(judge.report(results, reduces=False), pytrace=False)
