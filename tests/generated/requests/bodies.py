@@ -34,11 +34,17 @@ _PRECONDITIONS: Final = (
     Edit("metadata.resourceVersion", "$VERSION"),
     Edit("metadata.namespace", "$TAG"),
 )
+# Every write has to check these.
+_MISMATCHES: Final = (
+    Edit("metadata.name", "$TAG-other"),
+    Edit("metadata.namespace", "default"),
+    Edit("metadata.uid", OTHER_UID),
+    Edit("metadata.resourceVersion", "$STALE"),
+)
 _FLAWS: Final = (
-    *(Edit("metadata.name", value) for value in ("$TAG-other", ABSENT, "", "Not_Valid", 1)),
-    *(Edit("metadata.namespace", value) for value in ("default", "default", "")),
-    *(Edit("metadata.uid", value) for value in (OTHER_UID, OTHER_UID, "")),
-    *(Edit("metadata.resourceVersion", each) for each in ("$STALE",) * 3 + (ABSENT, "0", "x", 1)),
+    *(Edit("metadata.name", value) for value in (ABSENT, "", "Not_Valid", 1)),
+    *(Edit(path, "") for path in ("metadata.namespace", "metadata.uid")),
+    *(Edit("metadata.resourceVersion", each) for each in (ABSENT, "0", "x", 1)),
     *(Edit("kind", value) for value in ("Other", "Endpoints", ABSENT)),
     *(Edit("apiVersion", value) for value in ("v9", "apps/v1", ABSENT)),
     *(Edit(path, 1) for path in ("unknown", "spec.unknown", "metadata.unknown")),
@@ -125,7 +131,9 @@ def of_write(dice: Dice, kind: Kind, verb: str, subresource: str, letter: str) -
         edits += dice.some(_PRECONDITIONS, 0.1)
     elif dice.chance(0.15):
         edits += [Edit("metadata.name", ABSENT), Edit("metadata.generateName", "$TAG-made-")]
-    if dice.slips(0.5):
+    if dice.slips(0.25):
+        edits.append(dice.choice(_MISMATCHES))
+    elif dice.slips(0.5):
         edits.append(dice.choice(_FLAWS))
     if subresource not in _OWN_KINDS and dice.slips(0.12):
         edits.append(dice.choice(kind.wrong))

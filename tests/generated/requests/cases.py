@@ -80,7 +80,7 @@ def _prelude(
         manager = (("fieldManager", "other"),)
         steps["applied by other"] = (Request("PATCH", path, body, manager, PATCH_TYPES["apply"]),)
     hold = merge_patch(path, Edit("metadata.finalizers", [bodies.FINALIZER]))
-    if dice.chance(0.6 if subresource == "finalize" else 0.15):
+    if dice.chance(0.6 if subresource == "finalize" else 0.2):
         is_held = kind.name not in {"Namespace", "BoundPod"} or dice.chance(0.5)
         steps["terminating"] = (*[hold] * is_held, Request("DELETE", path))
     elif dice.chance(0.15):
@@ -144,7 +144,7 @@ def _request(dice: Dice, kind: Kind, verb: str, subresource: str) -> Request:
     if verb == "create" and not subresource:
         letter = TARGET if dice.slips(0.1) else NEW
     else:
-        creates = verb in {"apply", "update"} and not subresource and dice.chance(0.2)
+        creates = verb in {"apply", "update"} and not subresource and dice.chance(0.3)
         letter = NEW if creates or dice.slips(0.06) else TARGET
     path = kind.path_of(letter) + (f"/{subresource}" if subresource else "")
     if verb == "wrong-method":
@@ -202,6 +202,9 @@ def generate(seed: int) -> Case:
     request = _request(dice, kind, verb, subresource)
     request = replace(request, headers=options.headers(dice, request.content_type))
     is_collection = request.path.endswith(f"/{kind.plural}") and request.method != "POST"
+    # A write that creates needs more than its own verb.
+    may_create = request.method in {"PUT", "PATCH"} and request.path == kind.path_of(NEW)
+    has_role = dice.chance(0.5 if may_create else 0.17)
     return Case(
         seed,
         kind,
@@ -211,6 +214,6 @@ def generate(seed: int) -> Case:
         _prelude(dice, kind, subresource),
         request,
         is_shared=is_collection and "/namespaces/$TAG/" not in request.path,
-        rule=_rule(dice, kind, verb, subresource) if dice.chance(0.18) else None,
+        rule=_rule(dice, kind, verb, subresource) if has_role else None,
         policy=dice.weighted({"": 40, "warn": 30 if subresource == "exec" else 8, "deny": 1}),
     )

@@ -122,6 +122,9 @@ def compare(case: Case, tag: str, ours: Outcome, real: Outcome) -> list[Differen
     seen |= {place for _, place in after}
     answers = [names.answer(each.answer, is_shared=case.is_shared) for names, each in sides]
     places = list(_places(*answers))
+    if ("events" in answers[0]) != ("events" in answers[1]):
+        who = "ours" if "events" in answers[0] else "real"
+        return [*found, Difference("effect", f"{case.action}: only {who} streams", "")]
     places = [place for place in places if place.path == ".events.sequence"] or places
     category = "code" if is_refusal(real.answer) else "effect"
     for place in places:
