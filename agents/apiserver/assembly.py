@@ -100,7 +100,7 @@ class Assembly:
             self._definitions.alias_for = partial(alias_for, config.storage_roots, objects)
         self._definitions.sync(())
         cache.on_change[CUSTOM_RESOURCE_DEFINITION.directory] = self._sync_definitions
-        self._nodes = NodeProxy(objects, registry, config.kubelet_token, config.kubelet_ca, env.log)
+        self._nodes = NodeProxy(objects, registry, config.kubelet_token, config.kubelet_ca)
         self.aggregation = Aggregation(
             objects, registry, self._nodes, config.front_proxy, env.log, on_request
         )

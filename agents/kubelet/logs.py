@@ -40,7 +40,7 @@ MAX_LAST_LINE_BYTES = 1024
 
 
 class LogOptions(NamedTuple):
-    """The query parameters of GET /containerLogs; None or 0: not given."""
+    """Which part of a log is read; None or 0: not given."""
 
     follow: bool = False
     timestamps: bool = False
@@ -222,7 +222,7 @@ async def read_log(log: ContainerLog, options: LogOptions, clock: Clock) -> Asyn
             await mark.wait()
         mark = log.mark()
         data, written = log.since(written), log.position
-        text = b"".join(_shown(entry, options, b"") for entry in data.splitlines(keepends=True))
+        text = b"".join(_shown(entry, options, oldest) for entry in data.splitlines(keepends=True))
         if left is not None:
             text = text[:left]
             left -= len(text)

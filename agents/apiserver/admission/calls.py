@@ -19,6 +19,7 @@ from podwire.agents.apiserver.proxy import httpproxy, routes
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.streaming.proxy_headers import AUTHORITIES, SERVER_NAME, UNREACHED
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
@@ -134,7 +135,7 @@ class WebhookCalls:
                 url, data=body, headers=[*_HEADERS.items(), *headers], allow_redirects=False
             ) as response:
                 text = await _read_body(response)
-                if response.headers.get(httpproxy.UNREACHED):
+                if response.headers.get(UNREACHED):
                     cause = text.decode("utf-8", "replace")
                     raise _UnreachableError(cause.removeprefix("error trying to reach service: "))
                 return response.status, text
@@ -156,8 +157,8 @@ def _checks(authorities: bytes, server_name: str) -> list[tuple[str, str]]:
     text = base64.b64encode(authorities).decode()
     chunks = [text[i : i + _HEADER_CHARS] for i in range(0, len(text), _HEADER_CHARS)]
     return [
-        (httpproxy.SERVER_NAME, server_name),
-        *((httpproxy.AUTHORITIES, chunk) for chunk in chunks or ("",)),
+        (SERVER_NAME, server_name),
+        *((AUTHORITIES, chunk) for chunk in chunks or ("",)),
     ]
 
 

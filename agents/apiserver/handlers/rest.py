@@ -66,7 +66,10 @@ class Rest:
         """Serve an authorized request; raises StatusError."""
         _check_route(call, route)
         if call.subresource in CONNECTIONS:
-            return await self._connect(call, list(route.rest))
+            from podwire.agents.apiserver.proxy import httpproxy, pods
+
+            connect = httpproxy.serve if call.subresource == "proxy" else pods.serve
+            return await connect(self._nodes, call, self._admit_connection)
         request, resource = call.request, call.resource
         match route.verb:
             case "get" | "list" if resource is COMPONENTSTATUS:
@@ -124,24 +127,12 @@ class Rest:
         obj["status"] = review(obj, call.user)
         return respond(obj, status=201, media=media, warnings=warnings)
 
-    async def _connect(self, call: Call, proxied_path: list[str]) -> web.StreamResponse:
-        """Serve a log or a connection to a pod, Service or node, through a kubelet."""
-        nodes, part = self._nodes, call.part
-        if part is not None and part.kind and (admission := self.objects.admission) is not None:
-            options = {"kind": part.kind, "apiVersion": "v1", **call.request.connection.query}
-            await admission.admit_subresource(call, call.request_info(None), "CONNECT", options)
-        if call.subresource == "proxy":
-            from podwire.agents.apiserver.proxy import httpproxy
-
-            return await httpproxy.serve(nodes, call, proxied_path)
-        pod = await nodes.stored("pods", call.namespace, call.name)
-        if call.subresource == "log":
-            return await nodes.logs(call, nodes.target(call, pod))
-        from podwire.agents.apiserver.proxy import portforward, streams
-
-        if call.subresource == "portforward":
-            return await portforward.serve(nodes, call, nodes.kubelet(pod, call.name))
-        return await streams.serve(nodes, call, pod)
+    async def _admit_connection(self, call: Call, members: Object) -> Object:
+        """Admit the options of a connection to a pod, Service or node; return them as mutated."""
+        if (admission := self.objects.admission) is None or call.part is None:
+            return members
+        options = {"kind": call.part.kind, "apiVersion": "v1", **members}
+        return await admission.admit_subresource(call, call.request_info(None), "CONNECT", options)
 
 
 def _check_route(call: Call, route: Route) -> None:

@@ -14,11 +14,13 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from podwire.agents.apiserver.proxy.nodeproxy import next_chunk, node_of
+from podwire.agents.apiserver.proxy.nodeproxy import cause_of, next_chunk, node_of
 from podwire.agents.apiserver.proxy.routes import connecting_node, service_endpoint
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.pod_options import ProxyOptions
 from podwire.emulator.kube.apimachinery.status import bad_request, unavailable
+from podwire.emulator.kube.streaming.proxy_headers import UNREACHED
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import StreamResponse
 
@@ -26,22 +28,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.protocol.call import Call
-    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.proxy.nodeproxy import Admit, NodeProxy
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 # The client's credentials are for the API server only.
 REQUESTS: Final = Forwarding(drops=("authorization", "host"), canonical_names=True)
 _RESPONSES: Final = Forwarding()
-# Headers of requests to webhooks, for the kubelet that sends them
-# (agents/kubelet/api/http_proxy.py): the name that the certificate has to be for, and who may have
-# signed it (PEM as Base64 in pieces).
-SERVER_NAME: Final = "Podwire-Server-Name"
-AUTHORITIES: Final = "Podwire-Authorities"
 # A longer page keeps its links as they are; upstream holds any page in memory.
 LONGEST_PAGE: Final = 1 << 20
-# In the answer, if the request has not reached its target.
-UNREACHED: Final = "Podwire-Unreached"
 
 
 class Address(NamedTuple):
@@ -68,13 +63,18 @@ def split_name(text: str) -> tuple[str, str, str]:
     raise bad_request(f'invalid service request "{text}"')
 
 
-async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResponse:
+async def serve(nodes: NodeProxy, call: Call, admit: Admit) -> web.StreamResponse:
     """Forward a request and its response.  StatusError 400, 404 or 503."""
     from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
     request = call.request.connection
-    if not path and not request.path.endswith("/") and request.method in ("GET", "HEAD"):
-        query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
+    # /api/v1/nodes/NAME/proxy/… or /api/v1/namespaces/NAMESPACE/pods/NAME/proxy/…
+    before = 8 if call.namespace else 6
+    prefix = "/".join(request.path.split("/", before)[:before])
+    options = ProxyOptions(request.path.removeprefix(prefix))
+    await admit(call, options.as_object())
+    query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
+    if not options.path and request.method in ("GET", "HEAD"):
         return web.Response(status=301, headers={"Location": f"{request.path}/{query}"})
     scheme, name, port = split_name(call.name)
     obj = await nodes.stored(call.resource.plural, call.namespace, name)
@@ -85,15 +85,18 @@ async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResp
             address = _pod(nodes, obj, scheme, name, port)
         case _:
             address = service_address(nodes, obj, scheme, port)
-    # /api/v1/nodes/NAME/proxy/… or /api/v1/namespaces/NAMESPACE/pods/NAME/proxy/…
-    before = 8 if call.namespace else 6
     after = "/" + "".join(request.raw_path.partition("?")[0].split("/", before)[before:])
-    query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
     url = URL(f"{address.kubelet}{address.prefix}{after}{query}", encoded=True)
     host, _, number = address.prefix.removeprefix(f"/proxy/{scheme}/").partition("/")
     target = join_host_port(host, number) if host else ""
-    behind = Behind("/".join(request.path.split("/", before)[:before]), target, request.host)
-    return await _forward(nodes, request, url, behind)
+    behind = Behind(prefix, target, request.host)
+    try:
+        headers = REQUESTS.apply(request.headers.items())
+        return await forward(request, nodes.session, url, headers, behind=behind)
+    except BrokenOffError:
+        raise
+    except (aiohttp.ClientError, OSError) as error:
+        raise unavailable(f"error trying to reach service: {cause_of(error)}") from None
 
 
 def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Address:
@@ -108,7 +111,7 @@ def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Ad
         if not named:
             raise bad_request(f'no port named "{port}" in pod "{name}"')
         port = str(named[0])
-    node = connecting_node(nodes, node_of(pod, name))
+    node = connecting_node(nodes, node_of(pod))
     return Address(nodes.kubelet_of(node), f"/proxy/{scheme}/{ip}/{port}")
 
 
@@ -116,19 +119,6 @@ def service_address(nodes: NodeProxy, service: Object, scheme: str, port: str) -
     """The way to a ready endpoint of a Service; StatusError 503 if there is none."""
     node, ip, number = service_endpoint(nodes, service, port)
     return Address(nodes.kubelet_of(node), f"/proxy/{scheme}/{ip}/{number}")
-
-
-async def _forward(
-    nodes: NodeProxy, request: web.BaseRequest, url: URL, behind: Behind
-) -> web.StreamResponse:
-    try:
-        headers = REQUESTS.apply(request.headers.items())
-        return await forward(request, nodes.session, url, headers, behind=behind)
-    except BrokenOffError:
-        raise
-    except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        text = f"error trying to reach service: {str(error) or type(error).__name__}"
-        raise unavailable(text) from None
 
 
 async def forward(

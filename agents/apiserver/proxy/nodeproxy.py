@@ -1,68 +1,50 @@
-"""Finds the kubelet of a pod or node, holds the session to kubelets, and streams logs."""
+"""Finds the kubelet of a node, and holds the session to kubelets."""
 
 from __future__ import annotations
 
 import asyncio
 import functools
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 import aiohttp
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
-from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.agents.apiserver.proxy.routes import kubelet_address
 from podwire.agents.apiserver.proxy.tunnel import kubelet_tls
 from podwire.emulator.base.tls.support import SCHEME
-from podwire.emulator.kube.apimachinery.objects import dig, items
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector
 
 if TYPE_CHECKING:
-    import logging
     import ssl
-    from collections.abc import Iterable
+    from collections.abc import Awaitable, Callable, Iterable
 
     from aiohttp import web
 
     from podwire.agents.apiserver.protocol.call import Call
-    from podwire.agents.apiserver.protocol.streaming import Write
     from podwire.agents.apiserver.storage.lister import Lister
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry
 
+    # Runs admission for a connection; takes and returns the members of its options.
+    type Admit = Callable[[Call, Object], Awaitable[Object]]
+
 CONNECT_TIMEOUT_S: Final = 5.0
-_LOG_PARAMETERS: Final = (
-    "follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes",
-    "stream",
-)  # fmt: skip
-
-
-class Target(NamedTuple):
-    """A container and the kubelet of its node."""
-
-    base: str
-    namespace: str
-    pod: str
-    container: str
-
-    def url(self, verb: str) -> str:
-        """The kubelet's endpoint for a verb."""
-        return f"{self.base}/{verb}/{self.namespace}/{self.pod}/{self.container}"
+_REASONS: Final = {400: "BadRequest", 403: "Forbidden", 404: "NotFound"}
 
 
 class NodeProxy:
     """Sends requests to kubelets, with the cluster's token."""
 
-    def __init__(
-        self, lister: Lister, registry: Registry, token: str, ca: str, log: logging.Logger
-    ) -> None:
+    def __init__(self, lister: Lister, registry: Registry, token: str, ca: str) -> None:
         self._lister = lister
         self._registry = registry
-        self._token = token
+        # The header by which kubelets know the API server.
+        self.authorization = f"Bearer {token}"
         self._ca = ca
-        self._log = log
         self._session: aiohttp.ClientSession | None = None
 
     async def close(self) -> None:
@@ -76,11 +58,6 @@ class NodeProxy:
         return kubelet_tls(self._ca)
 
     @property
-    def authorization(self) -> str:
-        """The header by which kubelets know the API server."""
-        return f"Bearer {self._token}"
-
-    @property
     def session(self) -> aiohttp.ClientSession:
         """The client session, made when first needed."""
         if self._session is None:
@@ -92,30 +69,6 @@ class NodeProxy:
                 request_class=ExactRequest,
             )
         return self._session
-
-    def target(self, call: Call, pod: Object) -> Target:
-        """Where a pod's container runs; StatusError 400 or 500."""
-        container = call.request.connection.query.get("container") or ""
-        names = [
-            str(c.get("name"))
-            for key in ("containers", "initContainers", "ephemeralContainers")
-            for c in items(pod, "spec", key)
-        ]
-        main = [str(c.get("name")) for c in items(pod, "spec", "containers")]
-        if not container:
-            if len(main) != 1:
-                raise bad_request(
-                    f"a container name must be specified for pod {call.name}, choose one of: "
-                    f"[{' '.join(main)}]"
-                )
-            container = main[0]
-        elif container not in names:
-            raise bad_request(f"container {container} is not valid for pod {call.name}")
-        return Target(self.kubelet(pod, call.name), call.namespace, call.name, container)
-
-    def kubelet(self, pod: Object, name: str) -> str:
-        """The base URL of the pod's kubelet; StatusError."""
-        return self.kubelet_of(node_of(pod, name))
 
     async def stored(self, plural: str, namespace: str, name: str) -> Object:
         """An object of the core group; StatusError 404."""
@@ -133,46 +86,23 @@ class NodeProxy:
         """The base URL of a node's kubelet; StatusError 404 or 500."""
         return f"{SCHEME}://{join_host_port(*kubelet_address(self, node_name))}"
 
-    async def logs(self, call: Call, target: Target) -> web.StreamResponse:
-        """Stream a container's log from its kubelet."""
-        connection = call.request.connection
-        parameters = {
-            k: call.request.connection.query[k]
-            for k in _LOG_PARAMETERS
-            if call.request.connection.query.get(k)
-        }
-        url = target.url("containerLogs")
-        try:
-            upstream = await self.session.get(url, params=parameters)
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise internal(f'Get "{url}": {str(error) or type(error).__name__}') from None
 
-        async def produce(write: Write) -> None:
-            try:
-                while (chunk := await next_chunk(upstream, connection)) is not None:
-                    await write(chunk)
-            except aiohttp.ClientError as error:
-                self._log.info(
-                    "log stream of %s/%s closed: %s", target.namespace, target.pod, error
-                )
-
-        try:
-            if upstream.status != 200:
-                text = (await upstream.text()).strip()
-                code = upstream.status
-                reason = {400: "BadRequest", 404: "NotFound"}.get(code, "InternalError")
-                raise StatusError(code, reason, text or f"kubelet returned status {code}")
-            return await stream(connection, "text/plain", produce)
-        finally:
-            upstream.close()
-
-
-def node_of(pod: Object, name: str) -> str:
+def node_of(pod: Object) -> str:
     """Return the name of a pod's node; raises StatusError 400."""
-    node_name = dig(pod, "spec", "nodeName")
-    if not node_name:
-        raise bad_request(f"pod {name} does not have a host assigned")
-    return str(node_name)
+    if node_name := dig(pod, "spec", "nodeName"):
+        return str(node_name)
+    raise bad_request(f"pod {pod['metadata']['name']} does not have a host assigned")
+
+
+def kubelet_error(code: int, text: str) -> StatusError:
+    """Return a kubelet's refusal as a Status."""
+    reason = _REASONS.get(code, "InternalError")
+    return StatusError(code, reason, text or f"kubelet returned status {code}")
+
+
+def cause_of(error: Exception) -> str:
+    """Return why a request has failed; a timeout has no text."""
+    return str(error) or type(error).__name__
 
 
 async def next_chunk(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:

@@ -13,61 +13,42 @@ import contextlib
 import functools
 from typing import TYPE_CHECKING, Final
 
-import aiohttp
 from aiohttp import WSMsgType, web
 
-from podwire.agents.apiserver.proxy.streams import serve_websocket
-from podwire.emulator.kube.apimachinery.status import bad_request, internal
+from podwire.agents.apiserver.proxy.streams import dial, serve_websocket
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.streaming.channels import CLOSE, MAX_MESSAGE_BYTES, V4
 from podwire.emulator.kube.streaming.port_forward import ForwardingSession, serve_spdy
+from podwire.emulator.kube.streaming.upgrade import is_websocket, negotiate_websocket
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.emulator.kube.apimachinery.pod_options import PodPortForwardOptions
     from podwire.emulator.kube.streaming.port_forward import Forward, ForwardedConnection
 
 TUNNEL: Final = "SPDY/3.1+portforward.k8s.io"
-CHANNELS: Final = "v4.channel.k8s.io"
-DATA, ERROR, CLOSE = 0, 1, 255
-MAX_MESSAGE_BYTES: Final = 1024 * 1024
+DATA, ERROR = 0, 1
 
 
-async def serve(nodes: NodeProxy, call: Call, kubelet: str) -> web.StreamResponse:
+async def serve(
+    nodes: NodeProxy, request: web.BaseRequest, url: str, options: PodPortForwardOptions
+) -> web.StreamResponse:
     """Answer port-forward of a pod.  StatusError before the upgrade."""
-    request = call.request.connection
-    upgrade = request.headers.get("Upgrade", "").lower()
-    if "upgrade" not in request.headers.get("Connection", "").lower() or not upgrade:
-        raise bad_request("Upgrade request required")
-    url = f"{kubelet}/portForward/{call.namespace}/{call.name}"
     forward = functools.partial(_through_kubelet, nodes, url)
-    if upgrade == "websocket":
-        offered = [
-            word.strip() for word in request.headers.get("Sec-WebSocket-Protocol", "").split(",")
-        ]
-        if TUNNEL in offered:
-            return await _tunnel(request, forward)
-        # Who names no protocol speaks the oldest, which has the same messages.
-        if CHANNELS in offered or offered == [""]:
-            return await _channels(nodes, call, url)
-        raise bad_request(
-            f"unable to negotiate protocol: client supports {offered}, server supports "
-            f"{[TUNNEL, CHANNELS]}"
-        )
-    if upgrade == "spdy/3.1":
+    if not is_websocket(request):
         return await serve_spdy(request, forward)
-    raise bad_request(f"unable to upgrade: {upgrade} is not served")
+    if negotiate_websocket(request, (TUNNEL, V4)) == TUNNEL:
+        return await _tunnel(request, forward)
+    async with await dial(nodes, url, options.validated().for_kubelet(), V4) as kubelet:
+        return await serve_websocket(request, V4, kubelet)
 
 
 async def _through_kubelet(nodes: NodeProxy, url: str, connection: ForwardedConnection) -> str:
     """Forward one connection until its end; returns the kubelet's error message."""
     try:
-        kubelet = await nodes.session.ws_connect(
-            url,
-            params={"port": connection.port},
-            protocols=(CHANNELS,),
-            max_msg_size=MAX_MESSAGE_BYTES,
-        )
-    except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        return f"error dialing backend: {str(error) or type(error).__name__}"
+        kubelet = await dial(nodes, url, [("port", connection.port)], V4)
+    except StatusError as error:
+        return str(error)
     failure = b""
 
     async def upward() -> None:
@@ -108,15 +89,3 @@ async def _tunnel(request: web.BaseRequest, forward: Forward) -> web.StreamRespo
     await ForwardingSession(forward, client.send_bytes).run(receive)
     await client.close()
     return client
-
-
-async def _channels(nodes: NodeProxy, call: Call, url: str) -> web.StreamResponse:
-    """Forward messages unchanged: client and kubelet use the same protocol."""
-    params = [("port", value) for value in call.request.connection.query.getall("ports", [])]
-    try:
-        kubelet = await nodes.session.ws_connect(
-            url, params=params, protocols=(CHANNELS,), max_msg_size=MAX_MESSAGE_BYTES
-        )
-    except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        raise internal(f"error dialing backend: {str(error) or type(error).__name__}") from None
-    return await serve_websocket(call, CHANNELS, kubelet)

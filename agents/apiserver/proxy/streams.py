@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Final
 import aiohttp
 from aiohttp import WSMsgType, web
 
+from podwire.agents.apiserver.proxy.nodeproxy import cause_of, kubelet_error
 from podwire.emulator.kube.apimachinery.objects import dump_json
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.kube.apimachinery.status import internal
 from podwire.emulator.kube.streaming.channels import (
     ERROR,
+    MAX_MESSAGE_BYTES,
     SPDY_PROTOCOLS,
     V1,
     V4,
@@ -21,15 +23,17 @@ from podwire.emulator.kube.streaming.channels import (
     result_message,
 )
 from podwire.emulator.kube.streaming.remote_command import SpdyChannels, expected_channels
-from podwire.emulator.kube.streaming.upgrade import negotiate, upgraded
+from podwire.emulator.kube.streaming.upgrade import (
+    is_websocket,
+    negotiate,
+    negotiate_websocket,
+    upgraded,
+)
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.protocol.call import Call
-    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy, Target
-    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.emulator.kube.apimachinery.pod_options import Parameters, PodAttachOptions
 
-# One message of a remote command; clients write at most 32 KiB at a time.
-MAX_MESSAGE_BYTES: Final = 1024 * 1024
 # kubectl before 1.34 reads messages while it still makes its streams, and discards what comes for
 # one that it has not made yet.  No container runtime starts a command faster than this.
 FIRST_OUTPUT_AFTER_S: Final = 0.02
@@ -37,94 +41,60 @@ FIRST_OUTPUT_AFTER_S: Final = 0.02
 PONG_TIMEOUT_S: Final = 1.0
 
 
-async def serve(nodes: NodeProxy, call: Call, pod: Object) -> web.StreamResponse:
+async def serve(
+    nodes: NodeProxy, request: web.BaseRequest, url: str, options: PodAttachOptions
+) -> web.StreamResponse:
     """Answer exec or attach of a pod.  StatusError before the upgrade, a Status channel after."""
-    request = call.request.connection
-    target = nodes.target(call, pod)
-    connection = request.headers.get("Connection", "").lower()
-    upgrade = request.headers.get("Upgrade", "").lower()
-    if "upgrade" not in connection or not upgrade:
-        raise bad_request("Upgrade request required")
-    if call.subresource == "exec" and not call.request.connection.query.getall("command", []):
-        raise bad_request("you must specify at least 1 command for the container")
-    if upgrade == "websocket":
-        return await _websocket(nodes, call, target)
-    if upgrade == "spdy/3.1":
-        return await _spdy(nodes, call, target)
-    raise bad_request(f"unable to upgrade: {upgrade} is not served")
+    over_websocket, parameters = is_websocket(request), options.validated().for_kubelet()
+    if over_websocket:
+        # The kubelet speaks the client's protocol, but for the oldest.
+        protocol = negotiate_websocket(request, WEBSOCKET_PROTOCOLS)
+        async with await dial(
+            nodes, url, parameters, V4 if protocol == V1 else protocol
+        ) as kubelet:
+            return await serve_websocket(request, protocol, kubelet)
+    protocol = negotiate(request, SPDY_PROTOCOLS)
+    async with (
+        await dial(nodes, url, parameters, V5) as kubelet,
+        upgraded(request, protocol) as spdy,
+    ):
+        client = SpdyChannels(spdy, protocol)
+        if await client.accept(expected_channels(protocol, options)):
+            await _bridge(client, kubelet)
+    raise AssertionError("the connection is no longer HTTP")
 
 
-async def _dial(
-    nodes: NodeProxy, call: Call, target: Target, protocol: str
+async def dial(
+    nodes: NodeProxy, url: str, parameters: Parameters, protocol: str
 ) -> aiohttp.ClientWebSocketResponse:
-    query = [(k, v) for k, v in call.request.connection.query.items() if k != "container"]
+    """Open a WebSocket to a kubelet; raises StatusError."""
     try:
         return await nodes.session.ws_connect(
-            target.url(call.subresource),
-            params=query,
-            protocols=(protocol,),
-            max_msg_size=MAX_MESSAGE_BYTES,
+            url, params=parameters, protocols=(protocol,), max_msg_size=MAX_MESSAGE_BYTES
         )
-    except aiohttp.WSServerHandshakeError as error:
-        code = error.status if error.status in (400, 403, 404) else 500
-        raise StatusError(
-            code, "BadRequest" if code == 400 else "InternalError",
-            f"error dialing backend: {error.message}",
-        ) from None  # fmt: skip
-    except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        raise internal(f"error dialing backend: {str(error) or type(error).__name__}") from None
-
-
-async def _websocket(nodes: NodeProxy, call: Call, target: Target) -> web.StreamResponse:
-    """Forward messages unchanged: the kubelet speaks the client's protocol, but for the oldest."""
-    offered = [
-        p.strip()
-        for p in call.request.headers.get("Sec-WebSocket-Protocol", "").split(",")
-        if p.strip()
-    ]
-    protocol = next((p for p in WEBSOCKET_PROTOCOLS if p in offered), None)
-    if protocol is None:
-        raise bad_request(
-            f"unable to negotiate protocol: client supports {offered}, server supports "
-            f"{list(WEBSOCKET_PROTOCOLS)}"
-        )
-    spoken = V4 if protocol == V1 else protocol
-    kubelet = await _dial(nodes, call, target, spoken)
-    return await serve_websocket(call, protocol, kubelet, has_status=protocol != V1)
+    except (aiohttp.ClientError, OSError) as error:
+        if isinstance(error, aiohttp.WSServerHandshakeError) and error.status >= 400:
+            raise kubelet_error(error.status, f"error dialing backend: {error.message}") from None
+        raise internal(f"error dialing backend: {cause_of(error)}") from None
 
 
 async def serve_websocket(
-    call: Call, protocol: str, kubelet: aiohttp.ClientWebSocketResponse, *, has_status: bool = True
+    request: web.BaseRequest, protocol: str, kubelet: aiohttp.ClientWebSocketResponse
 ) -> web.StreamResponse:
-    """Accept the client's WebSocket, relay messages in both directions, and close ``kubelet``."""
-    try:
-        client = web.WebSocketResponse(
-            protocols=(protocol,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
-        )
-        await client.prepare(call.request.connection)
-        await relay(client, kubelet, has_status=has_status)
-        return client
-    finally:
-        await kubelet.close()
-
-
-async def relay(
-    client: web.WebSocketResponse,
-    kubelet: aiohttp.ClientWebSocketResponse,
-    *,
-    has_status: bool = True,
-) -> None:
-    """Forward messages in both directions until either side has disconnected.
-
-    ``client`` was made with ``autoping=False``: its first pong says that it reads.
-    """
+    """Accept the client's WebSocket, and forward messages until either side has disconnected."""
+    # Without autoping, the client's first pong shows that it reads.
+    client = web.WebSocketResponse(
+        protocols=(protocol,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
+    )
+    await client.prepare(request)
     reads = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         up = group.create_task(_to_kubelet(client, kubelet, reads), name="stream.up")
         await _until_ready(client, reads)
-        await _to_client(kubelet, client, has_status=has_status)
+        await _to_client(kubelet, client, protocol)
         up.cancel()
     await client.close()
+    return client
 
 
 async def _until_ready(client: web.WebSocketResponse, reads: asyncio.Event) -> None:
@@ -155,33 +125,16 @@ async def _to_kubelet(
 
 
 async def _to_client(
-    kubelet: aiohttp.ClientWebSocketResponse, client: web.WebSocketResponse, *, has_status: bool
+    kubelet: aiohttp.ClientWebSocketResponse, client: web.WebSocketResponse, protocol: str
 ) -> None:
     with contextlib.suppress(ConnectionError):
         async for message in kubelet:
             if message.type is not WSMsgType.BINARY or client.closed:
                 continue
             data = message.data
-            if not has_status and data[:1] == bytes([ERROR]):
+            if protocol == V1 and data[:1] == bytes([ERROR]):
                 data = data[:1] + result_message(data[1:], V1)
             await client.send_bytes(data)
-
-
-async def _spdy(nodes: NodeProxy, call: Call, target: Target) -> web.StreamResponse:
-    request = call.request.connection
-    protocol = negotiate(request, SPDY_PROTOCOLS)
-    options = {
-        name: call.request.connection.query.get(name) in ("true", "1")
-        for name in ("stdin", "stdout", "stderr", "tty")
-    }
-    async with (
-        await _dial(nodes, call, target, V5) as kubelet,
-        upgraded(request, protocol) as connection,
-    ):
-        client = SpdyChannels(connection, protocol)
-        if await client.accept(expected_channels(protocol, **options)):
-            await _bridge(client, kubelet)
-    raise AssertionError("the connection is no longer HTTP")
 
 
 async def _bridge(client: SpdyChannels, kubelet: aiohttp.ClientWebSocketResponse) -> None:

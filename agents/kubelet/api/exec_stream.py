@@ -11,13 +11,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, Protocol
+from typing import TYPE_CHECKING, NoReturn, Protocol
 
 from aiohttp import WSMsgType, web
 
 from podwire.emulator.kube.streaming.channels import (
     CLOSE,
     ERROR,
+    MAX_MESSAGE_BYTES,
     RESIZE,
     SPDY_PROTOCOLS,
     STDERR,
@@ -30,8 +31,9 @@ from podwire.emulator.kube.streaming.channels import (
 from podwire.emulator.userland.shell.context import Pipe
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Mapping
+    from collections.abc import Awaitable, Callable, Coroutine
 
+    from podwire.emulator.kube.apimachinery.pod_options import PodAttachOptions
     from podwire.emulator.userland.program_io import ByteSink
 
     # Runs the command over three streams and an interrupt; its exit code.
@@ -40,8 +42,6 @@ if TYPE_CHECKING:
         Coroutine[None, None, int],
     ]
 
-# One frame from a client; kubectl sends at most 32 KiB.
-MAX_MESSAGE_BYTES: Final = 1024 * 1024
 INTERRUPT = b"\x03"
 END_OF_INPUT = b"\x04"
 
@@ -105,33 +105,6 @@ class Window:
             return
         if self._show is not None:
             self._show(*self._size)
-
-
-class StreamOptions(NamedTuple):
-    """The streams that a client asks for."""
-
-    stdin: bool
-    stdout: bool
-    stderr: bool
-    tty: bool
-
-    @classmethod
-    def parse(cls, query: Mapping[str, str]) -> StreamOptions:
-        """Read a request's query.
-
-        The real API server names each wanted stream: ``input``, ``output`` and ``error``.  The
-        built-in one passes on its client's names, and output is then sent unless it is turned off.
-        """
-
-        def is_on(name: str) -> bool:
-            return query.get(name) in ("true", "1")
-
-        def is_off(name: str) -> bool:
-            return query.get(name, "").lower() in ("false", "0")
-
-        if any(name in query for name in ("input", "output", "error")):
-            return cls(is_on("input"), is_on("output"), is_on("error"), is_on("tty"))
-        return cls(is_on("stdin"), not is_off("stdout"), not is_off("stderr"), is_on("tty"))
 
 
 class _Client(Protocol):
@@ -261,14 +234,18 @@ def asks_for_spdy(request: web.BaseRequest) -> bool:
 
 
 async def serve_streams(
-    request: web.Request, session: Session, *, failure: str = "", window: Window | None = None
+    request: web.Request,
+    options: PodAttachOptions,
+    session: Session,
+    *,
+    failure: str = "",
+    window: Window | None = None,
 ) -> web.WebSocketResponse:
     """Upgrade and run ``session``; ``failure`` is sent instead when it cannot be started.
 
     ``window`` is for a program with a real terminal, which reads and writes bytes unchanged.
     Raises StatusError before the upgrade.
     """
-    options = StreamOptions.parse(request.query)
 
     async def serve(client: _Client) -> None:
         # The client may disconnect at any time.
@@ -289,7 +266,7 @@ async def serve_streams(
 
 
 async def _serve_spdy(
-    request: web.Request, options: StreamOptions, serve: Callable[[_Client], Awaitable[None]]
+    request: web.Request, options: PodAttachOptions, serve: Callable[[_Client], Awaitable[None]]
 ) -> NoReturn:
     # Only the real API server speaks SPDY, so most nodes never need this code.
     from podwire.emulator.kube.streaming.remote_command import SpdyChannels, expected_channels
@@ -298,13 +275,13 @@ async def _serve_spdy(
     protocol = negotiate(request, SPDY_PROTOCOLS)
     async with upgraded(request, protocol) as connection:
         client = SpdyChannels(connection, protocol)
-        if await client.accept(expected_channels(protocol, **options._asdict())):
+        if await client.accept(expected_channels(protocol, options)):
             await serve(client)
     raise AssertionError("the connection is no longer HTTP")
 
 
 async def _run(
-    client: _Client, session: Session, options: StreamOptions, window: Window | None
+    client: _Client, session: Session, options: PodAttachOptions, window: Window | None
 ) -> None:
     """Run the command with the client's streams, and send its exit code."""
     edits = options.tty and window is None

@@ -16,6 +16,7 @@ from yarl import URL
 
 from podwire.emulator.base.http_forwarding import Forwarding
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
+from podwire.emulator.kube.streaming.proxy_headers import AUTHORITIES, SERVER_NAME, UNREACHED
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import ExactRequest, StackConnector, StreamResponse
 
@@ -25,10 +26,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack_connector import Dialer
 
 CONNECT_TIMEOUT_S: Final = 10.0
-# Between API server and kubelet: see agents/apiserver/proxy/httpproxy.py.
-SERVER_NAME: Final = "Podwire-Server-Name"
-AUTHORITIES: Final = "Podwire-Authorities"
-UNREACHED: Final = "Podwire-Unreached"
 _REQUESTS: Final = Forwarding(
     drops=("authorization", "host", SERVER_NAME.lower(), AUTHORITIES.lower()), canonical_names=True
 )

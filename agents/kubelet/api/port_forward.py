@@ -15,9 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import WSMsgType, web
 
-from podwire.agents.kubelet.api.exec_stream import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.texts import forward_failed
-from podwire.emulator.kube.streaming.channels import CLOSE
+from podwire.emulator.kube.streaming.channels import CLOSE, MAX_MESSAGE_BYTES
 from podwire.emulator.net.addr import is_port
 from podwire.emulator.userland.shell.context import os_error_text
 
@@ -28,25 +27,7 @@ if TYPE_CHECKING:
 
 PROTOCOLS: Final = ("v4.channel.k8s.io", "portforward.k8s.io")
 READ_BYTES: Final = 32 * 1024
-# Channel numbers are one byte, two for each port, which would allow 127; clients use a few.
-MAX_PORTS: Final = 32
 CONNECT_TIMEOUT_S: Final = 10.0
-
-
-def wanted_ports(request: web.Request) -> list[int]:
-    """The ports in the query; HTTPBadRequest if there are none, too many or invalid ones."""
-    words = [
-        word
-        for name in ("port", "ports")
-        for value in request.query.getall(name, [])
-        for word in value.split(",")
-    ]
-    if not words or len(words) > MAX_PORTS:
-        raise web.HTTPBadRequest(text=f"query parameter 'port' is required 1 to {MAX_PORTS} times")
-    for word in words:
-        if not is_port(word):
-            raise web.HTTPBadRequest(text=f'unable to parse "{word}" as a port')
-    return [int(word) for word in words]
 
 
 class _NotConnectedError(Exception):
@@ -128,9 +109,11 @@ class _Port:
             await _write(writer, data)
 
 
-async def serve_port_forward(request: web.Request, sandbox: Sandbox) -> web.WebSocketResponse:
+async def serve_port_forward(
+    request: web.Request, numbers: list[int], sandbox: Sandbox
+) -> web.WebSocketResponse:
     """Upgrade and forward data until the pod or the client closes all connections."""
-    ports = [_Port(number, index) for index, number in enumerate(wanted_ports(request))]
+    ports = [_Port(number, index) for index, number in enumerate(numbers)]
     socket = web.WebSocketResponse(
         protocols=PROTOCOLS, max_msg_size=MAX_MESSAGE_BYTES, compress=False
     )

@@ -16,12 +16,7 @@ from typing import TYPE_CHECKING, Any
 from aiohttp import web
 
 from podwire.agents.kubelet.api.access import rejection
-from podwire.agents.kubelet.api.exec_stream import (
-    StreamOptions,
-    Window,
-    asks_for_spdy,
-    serve_streams,
-)
+from podwire.agents.kubelet.api.exec_stream import Window, asks_for_spdy, serve_streams
 from podwire.agents.kubelet.api.http_proxy import HttpProxy
 from podwire.agents.kubelet.api.port_forward import forward_connection, serve_port_forward
 from podwire.agents.kubelet.api.tunnel import serve_tunnel
@@ -31,9 +26,15 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.base.usage import UNMEASURED, resident_bytes
 from podwire.emulator.base.waits import until_readable
+from podwire.emulator.kube.apimachinery.pod_options import (
+    PodAttachOptions,
+    PodExecOptions,
+    PodLogOptions,
+    PodPortForwardOptions,
+)
+from podwire.emulator.kube.apimachinery.query import decode
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.net.aio.stack_http import ProxyAppRunner
 
 if TYPE_CHECKING:
@@ -244,11 +245,11 @@ class KubeletServer:
         pod = worker.pod
         if all(each.name != name for each in pod.all_containers):
             raise web.HTTPNotFound(text=f'container "{name}" not found in pod "{pod.name}"\n')
-        previous = request.query.get("previous") in ("true", "1")
-        log = worker.logs.find(name, previous=previous)
+        options = decode(PodLogOptions, request.query).validated(pod.name)
+        log = worker.logs.find(name, previous=options.previous)
         if log is None:
             state = worker.record.container(name)
-            if previous:
+            if options.previous:
                 raise web.HTTPBadRequest(
                     text=f'previous terminated container "{name}" in pod "{pod.name}" not found\n'
                 )
@@ -256,12 +257,18 @@ class KubeletServer:
                 text=f'container "{name}" in pod "{pod.name}" is waiting to start: '
                 f"{_why(state.reason or pod.creating_reason, state.message)}\n"
             )
-        options = _log_options(request.query, self._clock.time())
+        wanted = LogOptions(
+            follow=options.follow,
+            timestamps=options.timestamps,
+            tail_lines=options.tail_lines,
+            since_s=options.max_age_s(self._clock.time()),
+            limit_bytes=options.limit_bytes,
+        )
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         # The client may disconnect at any time.
         with contextlib.suppress(ConnectionError):
             await response.prepare(request)
-            async for data in read_log(log, options, self._clock):
+            async for data in read_log(log, wanted, self._clock):
                 await response.write(data)
             await response.write_eof()
         return response
@@ -279,15 +286,12 @@ class KubeletServer:
         return None, f'unable to upgrade connection: container not found ("{name}")'
 
     async def _exec(self, request: web.Request) -> web.StreamResponse:
-        query = request.query
-        command = query.getall("command", [])
+        options = PodExecOptions.from_kubelet(request.query).validated()
+        command = list(options.command)
         container, failure = self._container(request)
-        if not command:
-            raise web.HTTPBadRequest(text="you must specify at least 1 command\n")
         if container is not None and not container.can_execute(command[0]):
             identity = f"{container.container_id} {self._clock.time()}"
             failure = exec_failed(command[0], hashlib.sha256(identity.encode()).hexdigest())
-        tty = StreamOptions.parse(query).tty
         window = Window() if container is not None and container.has_terminals else None
 
         async def session(
@@ -303,12 +307,12 @@ class KubeletServer:
                 stdout=stdout,
                 stderr=stderr,
                 interrupt=interrupt,
-                tty=tty,
+                tty=options.tty,
                 window=window,
             )
             return code & 255
 
-        return await serve_streams(request, session, failure=failure, window=window)
+        return await serve_streams(request, options, session, failure=failure, window=window)
 
     async def _port_forward(self, request: web.Request) -> web.StreamResponse:
         worker = self._worker(request)
@@ -316,7 +320,8 @@ class KubeletServer:
             text = f'unable to forward: pod "{worker.pod.name}" has no sandbox\n'
             raise web.HTTPNotFound(text=text)
         if not asks_for_spdy(request):
-            return await serve_port_forward(request, worker.sandbox)
+            options = PodPortForwardOptions.from_kubelet(request.query).validated()
+            return await serve_port_forward(request, options.numbers, worker.sandbox)
         from podwire.emulator.kube.streaming.port_forward import serve_spdy
 
         async def forward(connection: ForwardedConnection) -> str:
@@ -331,8 +336,8 @@ class KubeletServer:
         return await serve_tunnel(request, self._api_server_network)
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
+        options = PodAttachOptions.from_kubelet(request.query).validated()
         container, failure = self._container(request)
-        tty = StreamOptions.parse(request.query).tty
         window = None
         if container is not None and container.has_terminals:
             window = Window()
@@ -348,14 +353,14 @@ class KubeletServer:
             async with asyncio.TaskGroup() as group:
                 copies = [
                     group.create_task(
-                        _copy(container.stdout, stdout, redraws=tty), name="attach.stdout"
+                        _copy(container.stdout, stdout, redraws=options.tty), name="attach.stdout"
                     ),
                     group.create_task(_copy(container.stderr, stderr), name="attach.stderr"),
                 ]
                 inputs = []
                 if reader is not None and container.input is not None:
                     inputs.append(group.create_task(_feed(reader, container), name="attach.stdin"))
-                if tty and window is None:
+                if options.tty and window is None:
                     keys = _pass_interrupts(interrupt, container)
                     inputs.append(group.create_task(keys, name="attach.interrupts"))
                 await asyncio.wait(copies)
@@ -363,7 +368,7 @@ class KubeletServer:
                     task.cancel()
             return 0
 
-        return await serve_streams(request, session, failure=failure, window=window)
+        return await serve_streams(request, options, session, failure=failure, window=window)
 
 
 async def _copy(source: Broadcast, sink: ByteSink, *, redraws: bool = False) -> None:
@@ -396,31 +401,6 @@ async def _pass_interrupts(interrupt: asyncio.Event, container: Container) -> No
     while await interrupt.wait():
         interrupt.clear()
         container.interrupt()
-
-
-def _on(query: Mapping[str, str], name: str) -> bool:
-    return query.get(name) in ("true", "1")
-
-
-def _log_options(query: Mapping[str, str], now: float) -> LogOptions:
-    def number(name: str) -> int | None:
-        text = query.get(name)
-        if text is None or text == "":
-            return None
-        if not text.lstrip("-").isdigit():
-            raise web.HTTPBadRequest(text=f"invalid {name}: {text!r}\n")
-        return max(0, int(text)) if int(text) >= 0 else None
-
-    since_s = float(number("sinceSeconds") or 0)
-    if since_time := parse_time(query.get("sinceTime")):
-        since_s = max(0.001, now - since_time)
-    return LogOptions(
-        follow=_on(query, "follow"),
-        timestamps=_on(query, "timestamps"),
-        tail_lines=number("tailLines"),
-        since_s=since_s,
-        limit_bytes=number("limitBytes"),
-    )
 
 
 def _why(reason: str, message: str) -> str:

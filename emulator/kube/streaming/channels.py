@@ -9,6 +9,8 @@ import json
 from typing import Final
 
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
+# One WebSocket message; clients write at most 32 KiB at a time.
+MAX_MESSAGE_BYTES: Final = 1024 * 1024
 # Version 2 can close standard input, 3 adds resizing, and 4 reports the result as a Status.
 # Version 5 exists only for WebSockets, where it adds the channel ``CLOSE``.
 V1: Final = "channel.k8s.io"

@@ -34,6 +34,7 @@ from podwire.emulator.kube.streaming.spdy import (
 )
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.pod_options import PodAttachOptions
     from podwire.emulator.kube.streaming.spdy import Event
     from podwire.emulator.net.aio.relay import Stream
 
@@ -53,16 +54,14 @@ MAX_EARLY_BYTES: Final = 1024 * 1024
 LINGER_S: Final = 30.0
 
 
-def expected_channels(
-    protocol: str, *, stdin: bool, stdout: bool, stderr: bool, tty: bool
-) -> frozenset[int]:
+def expected_channels(protocol: str, options: PodAttachOptions) -> frozenset[int]:
     """Return the channels for which a client with these options opens a stream."""
     is_opened = {
         ERROR: True,
-        STDIN: stdin,
-        STDOUT: stdout,
-        STDERR: stderr and not tty,
-        RESIZE: tty and protocol in (V3, V4),
+        STDIN: options.stdin,
+        STDOUT: options.stdout,
+        STDERR: options.stderr and not options.tty,
+        RESIZE: options.tty and protocol in (V3, V4),
     }
     return frozenset(channel for channel in is_opened if is_opened[channel])
 

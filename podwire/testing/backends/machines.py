@@ -257,6 +257,8 @@ class Machines(ABC):
         response = await api.raw("GET", PODS.path(namespace, pod, "log"), params=params)
         if response.status >= 400:
             raise status_error(response.status, response.body, response.headers)
+        if response.status == 204:
+            raise PodwireError(f"pod {pod} does not have a host assigned")
         return response.body.decode(errors="replace")
 
     @contextlib.asynccontextmanager

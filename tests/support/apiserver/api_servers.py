@@ -344,7 +344,7 @@ class Kubelet:
         command = request.query.getall("command", [])
         await socket.send_bytes(b"\x01" + " ".join(command).encode() + b"\n")
         await socket.send_bytes(b"\x02" + b"to stderr\n")
-        if request.query.get("stdin") in ("true", "1"):
+        if request.query.get("input") == "1":
             async for message in socket:
                 if message.data[:1] == b"\xff":
                     break

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from aiohttp import ClientSession, WSMsgType, web
 
-from podwire.agents.apiserver.proxy.streams import relay
+from podwire.agents.apiserver.proxy.streams import serve_websocket
+from podwire.emulator.kube.streaming.channels import V1, V4
 
 OUTPUT = b"\x02bad\n"
 
@@ -18,13 +19,12 @@ async def _kubelet(request: web.Request) -> web.WebSocketResponse:
     return socket
 
 
-async def _apiserver(request: web.Request) -> web.WebSocketResponse:
-    client = web.WebSocketResponse(autoping=False)
-    await client.prepare(request)
-    async with ClientSession() as session:
-        kubelet = await session.ws_connect(request.url.with_path("/kubelet"))
-        await relay(client, kubelet, has_status="old" not in request.query)
-    return client
+async def _apiserver(request: web.Request) -> web.StreamResponse:
+    async with (
+        ClientSession() as session,
+        session.ws_connect(request.url.with_path("/kubelet")) as kubelet,
+    ):
+        return await serve_websocket(request, V1 if "old" in request.query else V4, kubelet)
 
 
 async def test_output_waits_until_the_client_reads() -> None:

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from podwire.agents.kubelet.api.access import rejection
-from podwire.agents.kubelet.api.exec_stream import StreamOptions
 
 API_SERVER = "kube-apiserver-kubelet-client"
 
@@ -37,18 +36,3 @@ def test_the_token_or_a_certificate_of_an_administrator_gives_access(
 ) -> None:
     rejected = rejection("secret", authorization, presented)
     assert (rejected and rejected.status) == status
-
-
-@pytest.mark.parametrize(
-    ("query", "wanted"),
-    [
-        ({"output": "1"}, "stdout"),
-        ({"input": "1", "error": "1"}, "stdin stderr"),
-        ({"input": "1", "output": "1", "tty": "1"}, "stdin stdout tty"),
-        ({}, "stdout stderr"),
-        ({"stdin": "true", "stderr": "False"}, "stdin stdout"),
-    ],
-)
-def test_both_api_servers_name_the_streams(query: dict[str, str], wanted: str) -> None:
-    options = StreamOptions.parse(query)._asdict()
-    assert [name for name in options if options[name]] == wanted.split()

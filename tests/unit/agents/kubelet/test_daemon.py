@@ -384,14 +384,14 @@ async def execute(
     *command: str,
     stdin: bytes | None = None,
     tty: bool = False,
-    stderr: str = "true",
+    stderr: str = "1",
 ) -> tuple[bytes, bytes, dict[str, Any]]:
     query = [("command", word) for word in command]
-    query += [("stdout", "true"), ("stderr", stderr)]
+    query += [("output", "1"), ("error", stderr)]
     if stdin is not None:
-        query.append(("stdin", "true"))
+        query.append(("input", "1"))
     if tty:
-        query.append(("tty", "true"))
+        query.append(("tty", "1"))
     streams: dict[int, bytes] = {1: b"", 2: b"", 3: b""}
     async with aiohttp.ClientSession(headers={"Authorization": "Bearer secret"}) as session:
         path = f"/exec/default/{pod}/web"
@@ -415,7 +415,7 @@ async def test_exec_uses_the_channel_protocol(tmp_path: Path) -> None:
         assert (out, err) == (b"web\n", b"bad\n")
         assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "7"}]
         both = ("sh", "-c", "hostname; echo bad >&2")
-        assert (await execute(world, "web", *both, stderr="False"))[:2] == (b"web\n", b"")
+        assert (await execute(world, "web", *both, stderr="0"))[:2] == (b"web\n", b"")
         out, _, status = await execute(world, "web", "cat", stdin=b"through\n")
         assert (out, status["status"]) == (b"through\n", "Success")
         _, _, status = await execute(world, "web", "nosuch")
@@ -426,7 +426,7 @@ async def test_exec_uses_the_channel_protocol(tmp_path: Path) -> None:
 
 async def attach(world: KubeletHarness, pod: str, stdin: bytes) -> bytes:
     """Send all input and EOF; return the first response."""
-    params = dict.fromkeys(("stdin", "stdout"), "true")
+    params = dict.fromkeys(("input", "output"), "1")
     async with (
         aiohttp.ClientSession(headers={"Authorization": "Bearer secret"}) as session,
         session.ws_connect(
@@ -473,7 +473,7 @@ async def test_an_exec_command_is_killed_with_its_container(tmp_path: Path) -> N
         async with (
             aiohttp.ClientSession(headers=headers) as session,
             session.ws_connect(
-                world.url("/exec/default/web/web"), params=[*query, ("stdout", "true")]
+                world.url("/exec/default/web/web"), params=[*query, ("output", "1")]
             ) as socket,
         ):
             assert await socket.receive_bytes(timeout=10) == b"\x01web\n"
@@ -506,7 +506,7 @@ async def test_a_terminal_has_prompt_echo_and_interrupt(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         world.create("web", NGINX)
         await world.running("web")
-        query = [("command", "sh"), ("stdin", "true"), ("stdout", "true"), ("tty", "true")]
+        query = [("command", "sh"), ("input", "1"), ("output", "1"), ("tty", "1")]
         headers = {"Authorization": "Bearer secret"}
         seen = b""
         async with (

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from podwire.agents.kubelet.api.exec_stream import Window, serve_streams
+from podwire.emulator.kube.apimachinery.pod_options import PodAttachOptions
 from tests.support.spdy_client import SpdyClient
 from tests.support.waiting import DEADLINE_S
 
@@ -34,7 +35,8 @@ async def handle(request: web.Request) -> web.StreamResponse:
         stderr.write(await stdin.read())
         return 7
 
-    return await serve_streams(request, command, window=window)
+    options = PodAttachOptions.from_kubelet(request.query)
+    return await serve_streams(request, options, command, window=window)
 
 
 async def test_sizes_input_output_and_the_exit_code() -> None:

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from podwire.emulator.kube.apimachinery.pod_options import PodAttachOptions
 from podwire.emulator.kube.streaming import remote_command
 from podwire.emulator.kube.streaming.channels import (
     CLOSE,
@@ -52,8 +53,8 @@ async def connected(protocol: str = V4) -> tuple[SpdyClient, asyncio.StreamReade
     ],
 )
 def test_the_streams_that_a_client_opens(protocol: str, options: str, expected: set[int]) -> None:
-    chosen = {name: name in options.split() for name in ("stdin", "stdout", "stderr", "tty")}
-    assert expected_channels(protocol, **chosen) == expected
+    chosen = PodAttachOptions(**dict.fromkeys(options.split(), True))
+    assert expected_channels(protocol, chosen) == expected
 
 
 def test_the_result_is_a_status_since_version_4_and_text_before() -> None:
