@@ -130,12 +130,12 @@ class Assembly:
     def _create_handler(self) -> ApiServer:
         """Set up authentication, authorization and admission, and return the request handler."""
         config, env, registry, nodes = self._config, self._env, self.registry, self._nodes
-        tokens = ServiceAccountTokens(_signing_key(config), nodes.peek, env.clock.time, env.rng)
+        tokens = ServiceAccountTokens(_signing_key(config), nodes, env.clock.time, env.rng)
         gate = self.gate = Gate(self.cache, Denials(env.log, env.clock.time))
         self.objects.admission = AdmissionControl(
             self.cache, registry, self._calls, env.rng, env.log, self.workers, gate.may
         )
-        authenticator = Authenticator(config.tokens, ComponentTokens(config.component_key, tokens))
+        authenticator = Authenticator(config.tokens, ComponentTokens(config.component_key), tokens)
         review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
         registry.add(TOKEN_REVIEW._replace(strategy=review))
         return ApiServer(

@@ -7,6 +7,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.authentication.claims import ISSUER, InvalidTokenError
 from podwire.agents.apiserver.config import UserInfo
 from podwire.emulator.base.text import base64url
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -14,22 +15,17 @@ from podwire.emulator.kube.apimachinery.status import bad_request, unauthorized
 from podwire.emulator.kube.changes.protocol import RUN_SEPARATOR, RUNS_GROUP
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Protocol
+    from collections.abc import Mapping, Sequence
 
+    from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.protocol.request import Request
+    from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import User
 
-    class SignedTokens(Protocol):
-        """Checks tokens that are not listed."""
-
-        def user(self, token: bytes) -> UserInfo | None:
-            """The user; None for an invalid token."""
-
-
 ANONYMOUS: Final = UserInfo("system:anonymous", ("system:unauthenticated",))
 _AUTHENTICATED: Final = "system:authenticated"
+_INVALID: Final = "invalid bearer token"
 _WS_TOKEN: Final = "base64url.bearer.authorization.k8s.io."
 _RUN: Final = re.compile(rb"[0-9a-f]{8}-[0-9]{1,9}")
 
@@ -40,11 +36,12 @@ class Authenticator:
     def __init__(
         self,
         tokens: Mapping[str, UserInfo],
-        accounts: SignedTokens | None = None,
+        components: ComponentTokens,
+        accounts: ServiceAccountTokens | None = None,
     ) -> None:
-        self._accounts = accounts
+        self._components, self._accounts = components, accounts
         self._tokens = {
-            token.encode(): UserInfo(user.name, (*user.groups, _AUTHENTICATED))
+            token.encode(): replace(user, groups=(*user.groups, _AUTHENTICATED))
             for token, user in tokens.items()
         }
 
@@ -59,7 +56,25 @@ class Authenticator:
         return _certificate_user(request) or ANONYMOUS
 
     def user_of(self, token: bytes) -> UserInfo | None:
-        """Return the user of a token, or None.  A listed token may name an attached test's run."""
+        """Return the user of a token for the API server, or None."""
+        try:
+            return self._verify(token, (ISSUER,))[0]
+        except InvalidTokenError:
+            return None
+
+    def _verify(self, token: bytes, wanted: Sequence[str]) -> tuple[UserInfo, list[str]]:
+        """Return a token's user, and which wanted audiences it has; raises InvalidTokenError."""
+        audiences = [ISSUER]
+        if ISSUER in wanted and (user := self._listed_user(token)):
+            return user, audiences
+        if ISSUER not in wanted or not (user := self._components.user(token)):
+            if self._accounts is None:
+                raise InvalidTokenError
+            user, audiences = self._accounts.verify(token, wanted)
+        return UserInfo(user.name, (*user.groups, _AUTHENTICATED), user.uid, user.extra), audiences
+
+    def _listed_user(self, token: bytes) -> UserInfo | None:
+        """Return the user of a listed token, which may name an attached test's run."""
         listed, separator, run = token.partition(RUN_SEPARATOR.encode())
         for known, user in self._tokens.items():
             if not hmac.compare_digest(known, listed):
@@ -68,23 +83,20 @@ class Authenticator:
                 return user
             groups = (*user.groups, RUNS_GROUP, f"{RUNS_GROUP}:{run.decode(errors='replace')}")
             return replace(user, groups=groups) if _RUN.fullmatch(run) else None
-        account = None if self._accounts is None else self._accounts.user(token)
-        if account is None:
-            return None
-        return UserInfo(account.name, (*account.groups, _AUTHENTICATED), account.uid, account.extra)
+        return None
 
     def review(self, obj: Object, _: User) -> Object:
         """The status of a TokenReview: whose token it has."""
         text = dig(obj, "spec", "token")
         if not text:
             raise bad_request("token is required for TokenReview in authentication")
-        user = self.user_of(str(text).encode())
-        if user is None:
-            return {"user": {}, "error": "[invalid bearer token, unknown token]"}
-        status: Object = {"authenticated": True, "user": user_object(user)}
-        if requested := items(obj, "spec", "audiences"):
-            status["audiences"] = requested
-        return status
+        wanted = [str(each) for each in items(obj, "spec", "audiences")] or [ISSUER]
+        try:
+            user, audiences = self._verify(str(text).encode(errors="replace"), wanted)
+        except InvalidTokenError as error:
+            why = f"[{_INVALID}, {error}]" if error.args else _INVALID
+            return {"user": {}, "error": why}
+        return {"authenticated": True, "user": user_object(user), "audiences": audiences}
 
     @staticmethod
     def _token(request: Request) -> bytes | None:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# Keys in one transaction; below etcd's limit of 128 (--max-txn-ops), as its client adds a condition.
+# Keys in one transaction; etcd allows 128 (--max-txn-ops), and its client adds a condition.
 MAX_TOGETHER: Final = 100
 # The directory and name of a key that every cluster has whose API server has authorized requests.
 # Unlike the default roles, no client can delete it.

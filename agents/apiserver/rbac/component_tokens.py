@@ -11,12 +11,9 @@ import binascii
 import functools
 import hashlib
 import hmac
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from podwire.agents.apiserver.config import UserInfo
-
-if TYPE_CHECKING:
-    from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
 
 _PREFIX: Final = b"component."
 # Users whose tokens are remembered, so that a request does not cost a signature: a few a node.
@@ -34,18 +31,15 @@ def _signature(key: str, name: bytes) -> bytes:
 
 
 class ComponentTokens:
-    """Finds the user of a component's token, or of a service account's."""
+    """Finds the user of a component's token."""
 
-    def __init__(self, key: str, accounts: ServiceAccountTokens | None) -> None:
+    def __init__(self, key: str) -> None:
         self._key = key
-        self._accounts = accounts
         self._named = functools.lru_cache(_REMEMBERED)(self._check)
 
     def user(self, token: bytes) -> UserInfo | None:
         """The user; None for an invalid token."""
-        if token.startswith(_PREFIX):
-            return self._named(token)
-        return None if self._accounts is None else self._accounts.user(token)
+        return self._named(token) if token.startswith(_PREFIX) else None
 
     def _check(self, token: bytes) -> UserInfo | None:
         from podwire.agents.apiserver.rbac.core.impersonation import account_of, groups_of_account

@@ -37,7 +37,7 @@ def review(request: Object, tokens: Authenticator) -> Object:
 
 async def run_token_webhook(config: ApiServerConfig, listener: socket.socket) -> None:
     """Serve until cancelled, with the API server's own certificate."""
-    tokens = Authenticator(config.tokens, ComponentTokens(config.component_key, None))
+    tokens = Authenticator(config.tokens, ComponentTokens(config.component_key))
 
     async def handle(request: web.BaseRequest) -> web.Response:
         try:

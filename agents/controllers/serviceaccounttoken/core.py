@@ -16,7 +16,7 @@ from podwire.emulator.kube.client.meta import annotations_of, is_deleting, uid_o
 from podwire.emulator.kube.client.resource import SECRETS, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.controllers.shared.core.actions import Action
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -26,11 +26,19 @@ ACCOUNT_NAME: Final = "kubernetes.io/service-account.name"
 ACCOUNT_UID: Final = "kubernetes.io/service-account.uid"
 
 
-def lacks_token(account: Object | None, secrets: Sequence[Object], *, makes_secrets: bool) -> bool:
-    """Whether a token must be asked for before ``plan_secrets``."""
+def lacking_token(account: Object | None, secrets: Sequence[Object]) -> list[Object]:
+    """Return the Secrets for each of which a token must be requested before ``plan_secrets``."""
     if account is None or is_deleting(account):
-        return False
-    return (makes_secrets and not secrets) or any(map(_is_empty, secrets))
+        return []
+    return [
+        each
+        for each in secrets
+        if "token" not in (each.get("data") or {}) and _belongs_to(each, account)
+    ]
+
+
+def _belongs_to(secret: Object, account: Object) -> bool:
+    return annotations_of(secret).get(ACCOUNT_UID) in (None, "", uid_of(account))
 
 
 def plan_secrets(
@@ -39,43 +47,37 @@ def plan_secrets(
     *,
     makes_secrets: bool,
     new_name: str,
-    token: str,
+    tokens: Mapping[str, str],
     ca_pem: str,
 ) -> Plan:
     """The next changes for one account; ``secrets`` are those of its name.
 
-    ``makes_secrets``: every account has one, called ``new_name``.  ``token`` fills those that have
-    none.
+    ``makes_secrets``: every account has one, called ``new_name``.  It is created empty, because its
+    token is bound to it.  ``tokens`` has those for ``lacking_token``, by the Secret's name.
     """
     if account is None or is_deleting(account):
         # One without a uid may be older than its account.
         gone = [each for each in secrets if ACCOUNT_UID in annotations_of(each)]
         return Plan(tuple(Delete.of(SECRETS, each) for each in gone))
     namespace = namespace_of(account)
-    content = {
-        "data": {
-            name: base64.b64encode(text.encode()).decode()
-            for name, text in (("ca.crt", ca_pem), ("namespace", namespace), ("token", token))
-        }
-    }
     annotations = {ACCOUNT_NAME: name_of(account), ACCOUNT_UID: uid_of(account)}
-    marked = {"metadata": {"annotations": annotations}}
-    actions: list[Action] = [
-        Patch(SECRETS, namespace, name_of(each), content | marked) for each in secrets
-        if _is_empty(each)
-    ]  # fmt: skip
-    if makes_secrets:
-        names = [name_of(each) for each in secrets]
-        if not names:
-            names = [new_name]
-            metadata = {"name": new_name, "namespace": namespace, "annotations": annotations}
-            head = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": TYPE}
-            actions.append(Create(SECRETS, head | content))
-        if not account.get("secrets"):
-            body = {"secrets": [{"name": names[0]}]}
-            actions.append(Patch(SERVICEACCOUNTS, namespace, name_of(account), body))
+    actions: list[Action] = []
+    names = []
+    for secret in secrets:
+        name = name_of(secret)
+        if not _belongs_to(secret, account):
+            actions.append(Delete.of(SECRETS, secret))
+            continue
+        names.append(name)
+        if name in tokens:
+            texts = {"ca.crt": ca_pem, "namespace": namespace, "token": tokens[name]}
+            data = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items()}
+            body: Object = {"metadata": {"annotations": annotations}, "data": data}
+            actions.append(Patch.of(SECRETS, secret, body))
+    if makes_secrets and not names:
+        metadata = {"name": new_name, "namespace": namespace, "annotations": annotations}
+        new = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": TYPE}
+        actions.append(Create(SECRETS, new))
+    elif makes_secrets and not account.get("secrets"):
+        actions.append(Patch.of(SERVICEACCOUNTS, account, {"secrets": [{"name": names[0]}]}))
     return Plan(tuple(actions))
-
-
-def _is_empty(secret: Object) -> bool:
-    return "token" not in (secret.get("data") or {})

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.serviceaccounttoken.core import (
     ACCOUNT_NAME,
     TYPE,
-    lacks_token,
+    lacking_token,
     plan_secrets,
 )
 from podwire.agents.controllers.shared.context import adds_to
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# The longest time that a token can be asked for: these end with their account.
+# The longest time that a token can be asked for: these end with their Secret or account.
 TOKEN_SECONDS: Final = 2**32
 
 
@@ -45,25 +45,26 @@ class TokenLoop:
         secrets = [
             each for each in self._secrets.lister.list(namespace) if _account_key(each) == key
         ]
-        token = ""
-        if account is not None and lacks_token(account, secrets, makes_secrets=makes_secrets):
-            token = await self._token(account)
+        tokens = {
+            name_of(each): await self._token(name, each) for each in lacking_token(account, secrets)
+        }
         plan = plan_secrets(
             account,
             secrets,
             makes_secrets=makes_secrets,
             new_name=generate_name(f"{name}-token-", context.rng),
-            token=token,
+            tokens=tokens,
             ca_pem=self._ca_pem,
         )
         return await context.carry_out(plan)
 
-    async def _token(self, account: Object) -> str:
+    async def _token(self, account: str, secret: Object) -> str:
+        bound = {"apiVersion": "v1", "kind": "Secret", "name": name_of(secret)}
         request = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
-            "metadata": {"name": name_of(account), "namespace": namespace_of(account)},
-            "spec": {"expirationSeconds": TOKEN_SECONDS},
+            "metadata": {"name": account, "namespace": namespace_of(secret)},
+            "spec": {"expirationSeconds": TOKEN_SECONDS, "boundObjectRef": bound},
         }
         answer = await self._context.client.create(SERVICEACCOUNTS, request, subresource="token")
         return str(answer["status"]["token"])

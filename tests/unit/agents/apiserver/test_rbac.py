@@ -255,11 +255,7 @@ def test_a_kubelet_reads_what_its_own_pods_need() -> None:
 
 
 def test_component_tokens_name_their_users() -> None:
-    class NoAccounts:
-        def user(self, token: bytes) -> UserInfo | None:
-            return None
-
-    tokens = ComponentTokens("key", NoAccounts())
+    tokens = ComponentTokens("key")
     node = tokens.user(component_token("key", "system:node:n1").encode())
     assert node == UserInfo("system:node:n1", ("system:nodes",))
     assert node_of(node) == "n1"
@@ -270,7 +266,7 @@ def test_component_tokens_name_their_users() -> None:
     assert account.groups == ("system:serviceaccounts", "system:serviceaccounts:kube-system")
     for wrong in (component_token("other", "system:node:n1"), "component.", "component.x.y", "x"):
         assert tokens.user(wrong.encode()) is None
-    assert ComponentTokens("", NoAccounts()).user(component_token("", "x").encode()) is None
+    assert ComponentTokens("").user(component_token("", "x").encode()) is None
 
 
 def test_default_roles_are_restored_but_additions_are_kept() -> None:

@@ -93,7 +93,7 @@ def test_a_log_line_keeps_its_level_and_source(line: str, level: int, text: str)
 
 def test_only_a_token_with_the_clusters_signature_names_a_user() -> None:
     def status(token: object) -> object:
-        tokens = Authenticator({}, ComponentTokens("key", None))
+        tokens = Authenticator({}, ComponentTokens("key"))
         return review({"spec": {"token": token}}, tokens)["status"]
 
     user = {"username": "system:node:a", "groups": ["system:nodes", "system:authenticated"]}

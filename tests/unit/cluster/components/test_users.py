@@ -17,13 +17,6 @@ from podwire.cluster.state.pki import make_tokens
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.apiserver.config import UserInfo
-
-
-class NoAccounts:
-    def user(self, token: bytes) -> UserInfo | None:
-        return None
-
 
 @pytest.mark.parametrize("rbac", [True, False])
 def test_node_components_are_separate_users(tmp_path: Path, rbac: bool) -> None:
@@ -36,7 +29,7 @@ def test_node_components_are_separate_users(tmp_path: Path, rbac: bool) -> None:
     plan = make_plan(load_spec("{network: calico, nodes: 1}", rbac=rbac), tmp_path, 40)
     config = node_config(plan, plan.nodes[0], credentials, nodes_of(plan))
     server = controlplane_config(plan, credentials).apiserver
-    tokens = ComponentTokens(server.component_key, NoAccounts())
+    tokens = ComponentTokens(server.component_key)
     kubeconfigs = [config.kubeconfig, *map(config.kubeconfig_of, ("kube-proxy", "network"))]
     found = [tokens.user(each.token.encode()) for each in kubeconfigs]
     assert [user and user.name for user in found] == [
