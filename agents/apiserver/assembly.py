@@ -131,7 +131,7 @@ class Assembly:
         """Set up authentication, authorization and admission, and return the request handler."""
         config, env, registry, nodes = self._config, self._env, self.registry, self._nodes
         tokens = ServiceAccountTokens(_signing_key(config), nodes, env.clock.time, env.rng)
-        gate = self.gate = Gate(self.cache, Denials(env.log, env.clock.time))
+        gate = self.gate = Gate(self.cache, registry, Denials(env.log, env.clock.time))
         self.objects.admission = AdmissionControl(
             self.cache, registry, self._calls, env.rng, env.log, self.workers, gate.may
         )

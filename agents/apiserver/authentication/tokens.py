@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.routes import CoreObjects
     from podwire.emulator.kube.apimachinery.objects import Object
 
+_KEYS_PATH: Final = "/openid/v1/jwks"
+OPENID_PATHS: Final = ("/.well-known/openid-configuration", _KEYS_PATH)
 # Tokens whose signature is not verified again, which would cost more than most requests.
 MAX_REMEMBERED: Final = 4096
 _METHOD: Final = "ES256"
@@ -103,6 +105,23 @@ class ServiceAccountTokens:
             "spec": spec,
             "status": {"token": token, "expirationTimestamp": expiry},
         }
+
+    def openid_document(self, path: str, address: str) -> Object | None:
+        """Return what is at one of ``OPENID_PATHS``; None if tokens have no public key."""
+        if not HAS_TLS:
+            return None
+        if path != _KEYS_PATH:
+            return {
+                "issuer": ISSUER,
+                "jwks_uri": f"https://{address}{_KEYS_PATH}",
+                "response_types_supported": ["id_token"],
+                "subject_types_supported": ["public"],
+                "id_token_signing_alg_values_supported": [_METHOD],
+            }
+        point = self._keys.public.public_numbers()
+        x, y = (_encoded(each.to_bytes(_NUMBER_BYTES)).decode() for each in (point.x, point.y))
+        key = {"use": "sig", "kty": "EC", "kid": self._keys.identifier, "crv": "P-256"}
+        return {"keys": [key | {"alg": _METHOD, "x": x, "y": y}]}
 
     def _remember(self, digest: bytes) -> None:
         if len(self._genuine) >= MAX_REMEMBERED:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
-from podwire.agents.apiserver.rbac.core import reviews
+from podwire.agents.apiserver.rbac.core import reviews, writes
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import (
     MASTERS,
@@ -23,13 +23,13 @@ from podwire.agents.apiserver.rbac.core.nodes import (
     node_of,
 )
 from podwire.agents.apiserver.rbac.core.policy import GROUP, Decision, Policy
-from podwire.agents.apiserver.rbac.core.writes import check_write
 from podwire.agents.apiserver.rbac.derived_state import follow
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.status import forbidden
 
 if TYPE_CHECKING:
     import random
+    from collections.abc import Callable
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.protocol.call import Call
@@ -37,14 +37,17 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.rbac.denials import Denials
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.apimachinery.resources import Lister, ResourceType, Strategy
+    from podwire.emulator.kube.apimachinery.resources import Lister, Registry, ResourceType, Strategy
+
+    # (new, old or None, lister); raises StatusError.
+    Check = Callable[[Object, Object | None, Lister], None]
 
 
 class Gate:
     """Knows the cluster's roles and bindings."""
 
-    def __init__(self, cache: Cache, denials: Denials) -> None:
-        self._cache = cache
+    def __init__(self, cache: Cache, registry: Registry, denials: Denials) -> None:
+        self._cache, self._registry = cache, registry
         self.denials = denials
         # Set in the extension server, which gets only what a real API server has authorized.
         self.is_behind_authorizer = False
@@ -119,51 +122,40 @@ class Gate:
         decision = self.decide(user, Attributes(**attributes))
         return decision.allowed, decision.reason
 
-    def resource(self, resource: ResourceType, user: UserInfo) -> ResourceType:
-        """The resource as a user finds it: reviews are accurate, and grants are checked."""
-        strategy = resource.strategy
+    def resource(
+        self, resource: ResourceType, user: UserInfo, name: str, subresource: str
+    ) -> ResourceType:
+        """The resource as a request finds it: reviews are accurate, and contents are checked."""
+        strategy, policy, plural = resource.strategy, self._policy, resource.plural
         if strategy.review is not None and resource.kind != "TokenReview":
             review = strategy._replace(review=lambda obj, _: self._review(obj, user))
             return resource._replace(strategy=review)
         if resource.kind in ("Node", "Pod") and (node := node_of(user)):
-            return resource._replace(strategy=_own_only(strategy, node, resource.plural))
-        if resource.kind == "CertificateSigningRequest":
-            return self._approving(resource, user)
-        if resource.group != GROUP:
+
+            def check(new: Object, old: Object | None, peek: Lister) -> None:
+                if old is None and (why := foreign_creation(node, new)):
+                    raise forbidden(plural, "", name_of(new), why)
+
+        elif resource.group == "certificates.k8s.io" and subresource:
+
+            def check(new: Object, old: Object | None, peek: Lister) -> None:
+                writes.check_decision(policy, user, subresource, new, old or new)
+
+        elif MASTERS in user.groups or self.is_behind_authorizer:
             return resource
-        plural = resource.plural
+        elif resource.group == GROUP:
 
-        def admit(obj: Object, peek: Lister, rng: random.Random) -> None:
-            strategy.admit(obj, peek, rng)
-            check_write(self._policy, user, plural, obj, None)
+            def check(new: Object, old: Object | None, peek: Lister) -> None:
+                writes.check_write(policy, user, plural, new, old, name)
 
-        def prepare_for_update(new: Object, old: Object) -> None:
-            strategy.prepare_for_update(new, old)
-            check_write(self._policy, user, plural, new, old)
+        elif resource.group == "admissionregistration.k8s.io":
 
-        return resource._replace(
-            strategy=strategy._replace(admit=admit, prepare_for_update=prepare_for_update)
-        )
+            def check(new: Object, old: Object | None, peek: Lister) -> None:
+                writes.check_parameters(policy, user, resource, new, old, self._registry, peek)
 
-    def _approving(self, resource: ResourceType, user: UserInfo) -> ResourceType:
-        """Certificate requests, which a user approves who may do so for their signer."""
-        approval = resource.subresource("approval")
-        assert approval is not None
-        assert approval.store is not None
-        decide = approval.store
-
-        def update(new: Object, old: Object) -> Object:
-            signer = str(old["spec"].get("signerName", ""))
-            names = (signer, f"{signer.partition('/')[0]}/*")
-            attributes = (Attributes("approve", resource.group, "signers", name=n) for n in names)
-            if not any(self.decide(user, each).allowed for each in attributes):
-                why = f'user not permitted to approve requests with signerName "{signer}"'
-                raise forbidden(resource.plural, resource.group, name_of(old), why)
-            return decide(new, old)
-
-        mine = approval._replace(store=update)
-        others = tuple(each for each in resource.subresources if each is not approval)
-        return resource._replace(subresources=(mine, *others))
+        else:
+            return resource
+        return resource._replace(strategy=_checking(strategy, check))
 
     def _review(self, obj: Object, user: UserInfo) -> Object:
         match obj["kind"]:
@@ -177,12 +169,15 @@ class Gate:
         return reviews.may_she(obj, self.decide)
 
 
-def _own_only(strategy: Strategy, node: str, plural: str) -> Strategy:
-    """The strategy of Nodes or pods, for the kubelet of a node."""
+def _checking(strategy: Strategy, check: Check) -> Strategy:
+    """Return a strategy that also checks each valid object before it is stored."""
 
     def admit(obj: Object, peek: Lister, rng: random.Random) -> None:
-        if why := foreign_creation(node, obj):
-            raise forbidden(plural, "", name_of(obj), why)
+        check(obj, None, peek)
         strategy.admit(obj, peek, rng)
 
-    return strategy._replace(admit=admit)
+    def admit_update(new: Object, old: Object, peek: Lister) -> None:
+        check(new, old, peek)
+        strategy.admit_update(new, old, peek)
+
+    return strategy._replace(admit=admit, admit_update=admit_update)

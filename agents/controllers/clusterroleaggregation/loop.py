@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.clusterroleaggregation.core import plan_rules
+from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import CLUSTERROLES
@@ -34,7 +35,12 @@ class ClusterRoleAggregationLoop:
 
     async def _reconcile(self, name: str) -> float | None:
         role = self._roles.lister.get("", name)
-        return await self._context.carry_out(plan_rules(role, self._roles.lister.list()))
+        plan = plan_rules(role, self._roles.lister.list())
+        if any(isinstance(each, Patch) and not each.body["rules"] for each in plan.actions):
+            # Informers drop managedFields.
+            role = await self._context.client.get(CLUSTERROLES, "", name)
+            plan = plan_rules(role, self._roles.lister.list())
+        return await self._context.carry_out(plan)
 
 
 CONTROLLER = ControllerRecord(

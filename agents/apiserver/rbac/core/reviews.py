@@ -11,6 +11,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.core.attributes import Attributes
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_requirement
 from podwire.emulator.kube.apimachinery.objects import dig, items, namespace_of
 
 if TYPE_CHECKING:
@@ -61,13 +62,39 @@ def _status(obj: Object, user: UserInfo, decide: Decide, found: list[FieldError]
     if resource is not None and path is not None:
         text = "cannot be specified in combination with resourceAttributes"
         found.insert(0, fe.invalid("spec.nonResourceAttributes", fe.Text(path), text))
+    for key in ("fieldSelector", "labelSelector"):
+        if (selector := dig(resource, key)) is not None:
+            found += _validate_selector(selector, f"spec.resourceAttributes.{key}")
+    metadata = {key: value for key, value in (obj.get("metadata") or {}).items() if value}
+    if metadata.keys() - {"namespace", "managedFields"}:
+        but = " except for namespace" if obj["kind"] == "LocalSubjectAccessReview" else ""
+        found.append(fe.invalid("metadata", fe.as_json(metadata), f"must be empty{but}"))
     if found:
-        raise errors.invalid(obj["kind"], _GROUP, "", found)
+        raise errors.invalid("", _GROUP, "", found)
     decision = decide(user, _attributes(resource, path or {}))
     status: Object = {"allowed": decision.allowed}
     if decision.reason:
         status["reason"] = decision.reason
     return status
+
+
+def _validate_selector(selector: Object, field: str) -> list[FieldError]:
+    raw, terms = selector.get("rawSelector"), items(selector, "requirements")
+    if raw and terms:
+        text = "may not specified at the same time as requirements"
+        return [fe.invalid(f"{field}.rawSelector", raw, text)]
+    if not raw and not terms:
+        text = f"when {field} is specified, requirements or rawSelector is required"
+        return [fe.required(f"{field}.requirements", text)]
+    # A newer client may know further operators, and the names of fields are not those of labels.
+    ignored = (".operator", ".key") if field.endswith("fieldSelector") else (".operator",)
+    found = []
+    for i, term in enumerate(terms):
+        where = f"{field}.requirements[{i}]"
+        if ".key" in ignored and not term.get("key"):
+            found.append(fe.required(f"{where}.key", "must be specified"))
+        found += [e for e in validate_requirement(term, where) if not e.field.endswith(ignored)]
+    return found
 
 
 def _attributes(resource: Object | None, path: Object) -> Attributes:

@@ -7,6 +7,7 @@ import binascii
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import (
@@ -38,6 +39,34 @@ def _decide(new: Object, old: Object) -> Object:
             each.setdefault("lastTransitionTime", at)
     sub(out, "status")["conditions"] = conditions
     return out
+
+
+def check_status(new: Object, old: Object, *, is_approval: bool) -> None:
+    """Raise StatusError 422 if a write revises an outcome, or decides outside ``/approval``."""
+    found, types = [], set()
+    for kind in ("Approved", "Denied", "Failed"):
+        now, had = (
+            [each for each in items(obj, "status", "conditions") if each.get("type") == kind]
+            for obj in (new, old)
+        )
+        if now:
+            types.add(kind)
+        if len(now) < len(had):
+            change = "remove"
+        elif is_approval or kind == "Failed" or now == had:
+            continue
+        else:
+            change = "add" if len(now) > len(had) else "modify"
+        why = f'updates may not {change} a condition of type "{kind}"'
+        found.append(fe.forbidden("status.conditions", why))
+    if is_approval and {"Approved", "Denied"} <= types:
+        why = "Approved and Denied conditions are mutually exclusive"
+        found.append(fe.invalid("status.conditions[1].type", "Denied", why))
+    if dig(old, "status", "certificate") not in (None, "", dig(new, "status", "certificate")):
+        why = "updates may not modify existing certificate content"
+        found.append(fe.forbidden("status.certificate", why))
+    if found:
+        raise errors.invalid(KIND.kind, KIND.group, name_of(old), found)
 
 
 def _note_user(obj: Object, user: Object) -> None:

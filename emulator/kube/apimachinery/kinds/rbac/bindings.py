@@ -108,6 +108,7 @@ ROLE_BINDING: Final = Strategy(
     set_defaults=_set_defaults,
     validate=partial(_validate, is_namespaced=True),
     validate_update=_validate_update,
+    allow_create_on_update=True,
 )
 CLUSTER_ROLE_BINDING: Final = ROLE_BINDING._replace(
     validate=partial(_validate, is_namespaced=False)
