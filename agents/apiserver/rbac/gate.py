@@ -37,7 +37,12 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.rbac.denials import Denials
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.apimachinery.resources import Lister, Registry, ResourceType, Strategy
+    from podwire.emulator.kube.apimachinery.resources import (
+        Lister,
+        Registry,
+        ResourceType,
+        Strategy,
+    )
 
     # (new, old or None, lister); raises StatusError.
     Check = Callable[[Object, Object | None, Lister], None]

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
 
 ACCOUNT = {"metadata": {"name": "bot", "namespace": "ns", "uid": "u1"}}
-POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u2"}, "spec": {"serviceAccountName": "bot"}}
+POD = {
+    "metadata": {"name": "p", "namespace": "ns", "uid": "u2"},
+    "spec": {"serviceAccountName": "bot"},
+}
 
 
 def pem(key: Any) -> bytes:
@@ -76,7 +79,11 @@ def test_a_token_identifies_its_bearer_until_it_expires() -> None:
     user = world.user(token)
     assert user is not None
     assert user.name == "system:serviceaccount:ns:bot"
-    assert user.groups == ("system:serviceaccounts", "system:serviceaccounts:ns", "system:authenticated")
+    assert user.groups == (
+        "system:serviceaccounts",
+        "system:serviceaccounts:ns",
+        "system:authenticated",
+    )
     world.now += 3600
     assert world.user(token) is None
 

@@ -17,5 +17,7 @@ KIND: Final = ResourceType(
     namespaced=False,
     schema="rbac.v1.ClusterRole",
     printer=NAME_AND_CREATION,
-    strategy=Strategy(allow_create_on_update=True, validate_name=path_segment, validate=validate_cluster_role),
+    strategy=Strategy(
+        allow_create_on_update=True, validate_name=path_segment, validate=validate_cluster_role
+    ),
 )

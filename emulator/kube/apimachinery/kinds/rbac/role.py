@@ -16,5 +16,7 @@ KIND: Final = ResourceType(
     plural="roles",
     schema="rbac.v1.Role",
     printer=NAME_AND_CREATION,
-    strategy=Strategy(allow_create_on_update=True, validate_name=path_segment, validate=validate_role),
+    strategy=Strategy(
+        allow_create_on_update=True, validate_name=path_segment, validate=validate_role
+    ),
 )
