@@ -47,6 +47,7 @@ from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.release import VERSION
 from podwire.emulator.kube.apimachinery.resources import Registry
 from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -138,6 +139,7 @@ class Assembly:
         authenticator = Authenticator(config.tokens, ComponentTokens(config.component_key), tokens)
         review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
         registry.add(TOKEN_REVIEW._replace(strategy=review))
+        advertised = join_host_port(config.advertise_ip, config.advertise_port)
         return ApiServer(
             Rest(self.objects, gate, nodes, tokens, config.not_emulated),
             registry,
@@ -149,6 +151,7 @@ class Assembly:
             env.rng,
             env.log,
             gate,
+            openid_document=partial(tokens.openid_document, advertised),
             has_old_proxy=config.behavior.has_proxy_prefix,
             topology_events=config.topology_events,
             map_frames=config.map_frames,

@@ -80,12 +80,14 @@ class ApiServer:
         log: logging.Logger,
         gate: Gate,
         *,
+        openid_document: Callable[[str], tuple[Object, str]],
         has_old_proxy: bool = False,
         topology_events: TopologyEvents | None = None,
         map_frames: MapFrames | None = None,
         serve_journal: Callable[[Request, UserInfo], Awaitable[web.Response]] | None = None,
     ) -> None:
         self._rest = rest
+        self._openid_document = openid_document
         self._has_old_proxy = has_old_proxy
         self._gate = gate
         self._topology_events = topology_events
@@ -209,6 +211,10 @@ class ApiServer:
                 labels = Labels("GET", "", "", "", f"/{name}", "")
                 checking = health.serve(request, parts, self._rest.objects.store)
                 return await self._counts.measure(labels, checking)
+            case [".well-known", "openid-configuration"] | ["openid", "v1", "jwks"]:
+                self._only_get(request)
+                document, media = self._openid_document(parts[-1])
+                return respond(document, media=media)
             case ["metrics"]:
                 from podwire.agents.apiserver.handlers import prometheus
 
@@ -276,7 +282,7 @@ class ApiServer:
         if route.verb == "proxy" and not self._has_old_proxy:  # ``/api/v1/proxy/``, until 2018
             raise no_such_path()
         resource = self._registry.get(route.group, route.version, route.resource)
-        resource = self._gate.resource(resource, user)
+        resource = self._gate.resource(resource, user, route.name, route.subresource)
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, route.namespace, route.name, route.subresource)

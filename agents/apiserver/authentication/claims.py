@@ -47,16 +47,12 @@ class InvalidTokenError(Exception):
 
 
 def accepted_spec(request: Object, account: Object) -> Object:
-    """Return a TokenRequest's ``spec`` with its defaults; StatusError 400, 409 or 422."""
+    """Return a TokenRequest's ``spec`` with its defaults; StatusError 409 or 422."""
     metadata, name, uid = request.get("metadata") or {}, name_of(account), _uid(account)
     if (metadata.get("name") or name) != name:
         why = "must match the service account name if specified"
         found = [fe.invalid("metadata.name", metadata["name"], why)]
         raise errors.invalid("TokenRequest", GROUP, name, found)
-    if metadata.get("namespace") not in (None, "", namespace_of(account)):
-        raise errors.bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request"
-        )
     if (metadata.get("uid") or uid) != uid:
         why = (
             f"the UID in the token request ({metadata['uid']}) does not match the UID of the "

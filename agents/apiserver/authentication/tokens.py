@@ -23,6 +23,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.support import HAS_TLS
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json, parse_json
+from podwire.emulator.kube.apimachinery.status import no_such_path
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
@@ -35,8 +36,6 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.routes import CoreObjects
     from podwire.emulator.kube.apimachinery.objects import Object
 
-_KEYS_PATH: Final = "/openid/v1/jwks"
-OPENID_PATHS: Final = ("/.well-known/openid-configuration", _KEYS_PATH)
 # Tokens whose signature is not verified again, which would cost more than most requests.
 MAX_REMEMBERED: Final = 4096
 _METHOD: Final = "ES256"
@@ -106,22 +105,22 @@ class ServiceAccountTokens:
             "status": {"token": token, "expirationTimestamp": expiry},
         }
 
-    def openid_document(self, path: str, address: str) -> Object | None:
-        """Return what is at one of ``OPENID_PATHS``; None if tokens have no public key."""
+    def openid_document(self, address: str, name: str) -> tuple[Object, str]:
+        """Return ``jwks`` or ``openid-configuration`` and its media type; 404 without TLS."""
         if not HAS_TLS:
-            return None
-        if path != _KEYS_PATH:
+            raise no_such_path()
+        if name != "jwks":
             return {
                 "issuer": ISSUER,
-                "jwks_uri": f"https://{address}{_KEYS_PATH}",
+                "jwks_uri": f"https://{address}/openid/v1/jwks",
                 "response_types_supported": ["id_token"],
                 "subject_types_supported": ["public"],
                 "id_token_signing_alg_values_supported": [_METHOD],
-            }
+            }, "application/json"
         point = self._keys.public.public_numbers()
         x, y = (_encoded(each.to_bytes(_NUMBER_BYTES)).decode() for each in (point.x, point.y))
         key = {"use": "sig", "kty": "EC", "kid": self._keys.identifier, "crv": "P-256"}
-        return {"keys": [key | {"alg": _METHOD, "x": x, "y": y}]}
+        return {"keys": [key | {"alg": _METHOD, "x": x, "y": y}]}, "application/jwk-set+json"
 
     def _remember(self, digest: bytes) -> None:
         if len(self._genuine) >= MAX_REMEMBERED:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.agents.apiserver.authentication.tokens import DEFAULT_SECONDS, ISSUER
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.registry.evictions import evict
@@ -33,15 +32,16 @@ async def post(
     """Serve a POST to one of these subresources, or to ``bindings``."""
     media, info = call.form(objects.now).content_type, call.request_info(options)
     obj, warnings = await bodies.read(call, options, objects.workers)
-    if call.subresource == "token":
-        sub(obj, "metadata")["name"] = name_of(obj) or call.name
-    check_identity(call.resource, obj, call.namespace, call.name or name_of(obj))
+    name = call.name or name_of(obj)
+    if call.subresource == "token":  # whose validation rejects another name
+        name = sub(obj, "metadata")["name"] = name_of(obj) or name
+    check_identity(call.resource, obj, call.namespace, name)
     if objects.admission is not None:
         obj = await objects.admission.admit_subresource(call, info, "CREATE", obj)
     sub(obj, "metadata")["creationTimestamp"] = rfc3339(objects.now())
     out = errors.status_object("Success", code=201)
     if call.subresource == "token":
-        out = await _token(objects, tokens, call, obj)
+        out = tokens.issue(obj, await objects.current(call.resource, call.namespace, call.name))
     elif call.subresource == "eviction":
         await _evict(objects, call, info, obj)
     else:
@@ -64,15 +64,3 @@ async def _evict(objects: Objects, call: Call, info: RequestInfo, wanted: Object
     if info.dry_run:
         options = replace(options, dry_run=("All",))
     await evict(objects, call.namespace, call.name, options, info)
-
-
-async def _token(
-    objects: Objects, tokens: ServiceAccountTokens, call: Call, wanted: Object
-) -> Object:
-    account = await objects.current(call.resource, call.namespace, call.name)
-    spec = wanted.get("spec") or {}
-    return wanted | {
-        "metadata": wanted["metadata"] | {"namespace": call.namespace},
-        "spec": {"audiences": [ISSUER], "expirationSeconds": DEFAULT_SECONDS} | spec,
-        "status": tokens.issue(call.namespace, account, spec),
-    }

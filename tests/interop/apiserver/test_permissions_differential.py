@@ -43,9 +43,8 @@ UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
     """Our server and the real one, with the accounts ``a`` and ``b`` and objects to bind to."""
-    flags = [f"--api-audiences={ISSUER}"]
     with (
-        real_api_server(tmp_path_factory.mktemp("real"), rbac=True, flags=flags) as real,
+        real_api_server(tmp_path_factory.mktemp("real"), rbac=True) as real,
         our_api_server(tmp_path_factory.mktemp("ours"), "ipv4", rbac=True) as ours,
     ):
         containers = [{"name": "c", "image": "i"}]

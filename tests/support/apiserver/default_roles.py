@@ -1,6 +1,6 @@
 """Records the default roles and bindings of the real kube-apiserver as Podwire's own.
 
-PODWIRE_TEST_ETCD=... python -m tests.support.apiserver.default_roles
+python -m tests.support.apiserver.default_roles
 """
 
 from __future__ import annotations

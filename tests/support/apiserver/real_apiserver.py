@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.agents.apiserver.authentication.claims import ISSUER
 from tests.support.apiserver.api_servers import SERVICE_RANGES, TOKEN, free_port, make_pki
 from tests.support.client_versions import CACHE
 from tests.support.etcd.real_etcd import RealEtcd
@@ -90,7 +91,7 @@ def command(
         "tls-cert-file": pki.cert,
         "tls-private-key-file": pki.key,
         "token-auth-file": tokens,
-        "service-account-issuer": "podwire-test",
+        "service-account-issuer": ISSUER,
         "service-account-key-file": pki.key,
         "service-account-signing-key-file": pki.key,
         "service-cluster-ip-range": SERVICE_RANGES[ip_family],
