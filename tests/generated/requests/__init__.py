@@ -26,7 +26,7 @@ Every run of a case has new names, so a real server can serve many runs, also co
     python -m tests.generated.requests --real /tmp/real --seeds 0:1000 --verb delete
     python -m tests.generated.requests --real /tmp/real --seeds 7 --verbose
 
-The events of a watch with ``sendInitialEvents`` are compared only if ``PODWIRE_TEST_ETCD`` is etcd
-3.5.13 or later.  Pods are bound only to a node that does not exist, so neither server connects to
-a kubelet.
+Pods are bound only to a node that does not exist, so neither server connects to a kubelet.  The
+events of a watch with both ``sendInitialEvents`` and bookmarks are compared only if
+``PODWIRE_TEST_ETCD`` is etcd 3.4.31, 3.5.13 or later.
 """

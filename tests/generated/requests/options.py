@@ -130,7 +130,7 @@ def initial_events(dice: Dice) -> Pairs:
     return (
         ("sendInitialEvents", dice.choice((*TRUE, *_FALSE))),
         ("resourceVersionMatch", "NotOlderThan"),
-        ("allowWatchBookmarks", dice.choice(TRUE)),
+        ("allowWatchBookmarks", dice.choice((*TRUE, *_FALSE))),
     )
 
 

@@ -11,6 +11,7 @@ import subprocess
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from unittest import mock
 
 from podwire.agents.apiserver.authentication.claims import ISSUER
 from tests.support.apiserver.api_servers import SERVICE_RANGES, TOKEN, free_port, make_pki
@@ -30,6 +31,9 @@ ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD") or str(
 START_S: Final = 180
 # Well below the time after which either server closes an idle connection.
 MAX_IDLE_S: Final = 10
+# A new watch waits up to 3 s for the cache to reach etcd's revision, for which kube-apiserver
+# cannot ask an etcd before 3.4.31.
+_ETCD_SETTINGS: Final = {"ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL": "300ms"}
 
 
 def why_missing() -> str:
@@ -111,7 +115,8 @@ def real_api_server(
     log = directory / "kube-apiserver.log"
     with contextlib.ExitStack() as stack:
         stack.callback(etcd.kill)
-        etcd.start()
+        with mock.patch.dict(os.environ, _ETCD_SETTINGS):
+            etcd.start()
         output = stack.enter_context(log.open("wb"))
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         stack.callback(process.wait)
