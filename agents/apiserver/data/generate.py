@@ -26,6 +26,7 @@ from typing import Any
 
 from podwire.agents.apiserver.data import gnostic, messages
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.release import VERSION
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
@@ -199,6 +200,35 @@ def shape_of(schema: dict[str, Any]) -> dict[str, Any]:
     return out
 
 
+def add_key_defaults(shapes: dict[str, Any], served: Path) -> None:
+    """Note the defaults of the fields that are keys of lists, which only served documents have."""
+    schemas: dict[str, Any] = {}
+    for path in sorted(served.glob("*.json")):
+        found = json.loads(path.read_text())["components"]["schemas"]
+        schemas |= {short(name): schema for name, schema in found.items()}
+    for shape in shapes.values():
+        for field, (_, keys) in shape.get("l", {}).items():
+            item = shape["f"][field].removeprefix("[@")
+            for key in keys:
+                if (default := dig(schemas, item, "properties", key, "default")) is not None:
+                    shapes[item].setdefault("d", {})[key] = default
+
+
+def add_empty_fields(shape: dict[str, Any], name: str, tables: dict[str, Any]) -> None:
+    """Note what Go does with each empty field, which the message tables tell."""
+    for field, code, flags in tables.get(name, {}).values():
+        if "i" in flags:
+            add_empty_fields(shape, code[1:], tables)
+        elif field not in shape["f"]:
+            continue
+        elif field == "creationTimestamp":  # the only one with omitzero
+            shape.setdefault("e", []).append(field)
+        elif "k" in flags or (code[0] == "@" and "p" not in flags):
+            shape.setdefault("k", []).append(field)
+        elif "p" not in flags:
+            shape.setdefault("e", []).append(field)
+
+
 def build_paths(resource: ResourceType, ref: str) -> dict[str, Any]:
     """The operations kubectl looks for: which kind, and that fieldValidation is understood."""
     gvk = {"group": resource.group, "kind": resource.kind, "version": resource.version}
@@ -248,8 +278,6 @@ def main() -> None:
     registry = Registry(kind for kind in load_kinds() if kind.schema)
     roots = [full_name(defs, r) for r in registry.all()] + list(EXTRA_KINDS)
     types = closure(defs, roots)
-    shapes = {short(n): shape_of(s) for n, s in types.items() if n not in _SPECIAL}
-    write_gz(HERE / "shapes.json.gz", compact(shapes))
     all_paths: dict[str, Any] = {}
     for group, versions in registry.groups().items():
         for version in versions:
@@ -273,7 +301,13 @@ def main() -> None:
     found = json.loads(gzip.decompress(path.read_bytes()))
     if args.go is not None:
         found = messages.build(args.go, registry)
-    write_gz(path, compact(found | messages.NEWER))
+    found = json.loads(compact(found | messages.NEWER))
+    write_gz(path, compact(found))
+    shapes = {short(n): shape_of(s) for n, s in closure(defs, roots).items() if n not in _SPECIAL}
+    add_key_defaults(shapes, args.served)
+    for name, shape in shapes.items():
+        add_empty_fields(shape, name, found)
+    write_gz(HERE / "shapes.json.gz", compact(shapes))
 
 
 if __name__ == "__main__":

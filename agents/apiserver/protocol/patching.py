@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.definitions import shapes
 from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.patch import jsonpatches, mergepatch, strategic
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
@@ -27,7 +28,17 @@ MAX_JSON_PATCH_OPERATIONS: Final = 10_000
 
 
 def apply_patch(media: str, data: bytes, old: Object, resource: ResourceType) -> Object:
-    """The patched object.  StatusError 400, 415 or 422."""
+    """The patched object, which may share parts with ``old``.  StatusError 400, 415 or 422."""
+    new = _patched(media, data, old, resource)
+    if name_of(old) and not name_of(new) and isinstance(new.get("metadata") or {}, dict):
+        raise bad_request(
+            f"the name of the object ({name_of(old)} based on URL) was undeterminable: "
+            "name must be provided"
+        )
+    return new
+
+
+def _patched(media: str, data: bytes, old: Object, resource: ResourceType) -> Object:
     try:
         patch = strict.load_patch(data)
     except strict.DecodeError as error:
@@ -41,6 +52,8 @@ def apply_patch(media: str, data: bytes, old: Object, resource: ResourceType) ->
         )
         raise bad_request(text if media == STRATEGIC else f"error decoding patch: {text}")
     if media == MERGE:
+        if resource.strategy.has_schema:  # other kinds lose their nulls later
+            patch = mergepatch.without_nulls_in_lists(patch)
         merged: Object = mergepatch.apply(old, patch)
         return merged
     if shapes().type(resource.schema) is None and not resource.strategy.accepts_strategic_patches:

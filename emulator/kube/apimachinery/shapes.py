@@ -1,9 +1,18 @@
 """The shapes of Kubernetes' types: which fields exist, of which type, and how lists merge.
 
-A compact form of the OpenAPI definitions, made at build time.  Each type is
-``{"f": {field: code}, "p": {field: [strategies, merge key]}, "l": {field: [list type, keys]},
-"a": atomic?}``.  A code is one letter for a scalar, ``[code`` for a list, ``{code`` for a map and
-``@Type`` for a struct; the letters are in ``SCALARS``.
+A compact form of the OpenAPI definitions, made at build time.  Each type is a dict:
+
+- ``f``  ``{field: code}``.  A code is one letter of ``SCALARS``, ``[code`` for a list, ``{code``
+  for a map and ``@Type`` for a struct.
+- ``p``  ``{field: [patch strategies, merge key]}``
+- ``l``  ``{field: [list type, keys]}``
+- ``d``  ``{field: default}``, for the fields that are keys of lists
+- ``m``  the fields that are atomic maps
+- ``k``  the fields that Go writes even if they are empty
+- ``e``  the fields that Go omits if they are empty, zero or false
+- ``n``  the fields of a custom resource that are nullable or have a default, or whose values do
+- ``a``  whether the struct is atomic
+- ``o``  whether it is open, which means that it keeps unknown fields
 """
 
 from __future__ import annotations
@@ -43,6 +52,9 @@ class FieldShape(NamedTuple):
     list_type: str = ""
     list_keys: tuple[str, ...] = ()
     atomic: bool = False
+    is_always_written: bool = False
+    omits_empty: bool = False
+    takes_null: bool = False
 
     @property
     def struct(self) -> str:
@@ -50,15 +62,29 @@ class FieldShape(NamedTuple):
         code = self.code.lstrip("[{")
         return code[1:] if code.startswith("@") else ""
 
+    def as_written(self, value: Any) -> Any:
+        """The field's value as Go writes it; None if it is absent."""
+        if value is None:
+            return zero(self.code) if self.is_always_written else None
+        return None if self.omits_empty and not value else value
+
 
 class TypeShape:
     """One struct."""
 
-    __slots__ = ("_cache", "_data", "atomic", "codes", "exact", "name")
+    __slots__ = (
+        "_cache", "_data", "always_written", "atomic", "codes", "exact", "field_types", "is_open",
+        "key_defaults", "name",
+    )  # fmt: skip
 
     def __init__(self, name: str, data: dict[str, Any]) -> None:
         self.name = name
         self.atomic = bool(data.get("a"))
+        self.is_open = bool(data.get("o"))
+        self.always_written: tuple[str, ...] = tuple(data.get("k", ()))
+        self.key_defaults: dict[str, Any] = data.get("d", {})
+        # The cache of patch/fieldtypes.py.
+        self.field_types: dict[str, Any] = {}
         self._data = data
         self._cache: dict[str, FieldShape] = {}
         self.codes: dict[str, str] = data["f"]
@@ -86,6 +112,9 @@ class TypeShape:
                 list_type,
                 tuple(keys),
                 name in self._data.get("m", ()),
+                name in self.always_written,
+                name in self._data.get("e", ()),
+                name in self._data.get("n", ()),
             )
         return found
 
@@ -107,6 +136,10 @@ class Shapes:
     def extended(self, types: dict[str, dict[str, Any]]) -> Shapes:
         """These types and others."""
         return Shapes({**self._data, **types})
+
+    def define(self, name: str, data: dict[str, Any]) -> None:
+        """Add a type."""
+        self._data[name] = data
 
     def type(self, name: str) -> TypeShape | None:
         """The type, None for unknown names (free-form objects)."""

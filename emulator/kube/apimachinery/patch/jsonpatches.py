@@ -5,6 +5,7 @@ Source: gopkg.in/evanphx/json-patch.v4.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 # Bytes of JSON that the copies of one patch may add, which can double with each of them
 # (JSONPatchMaxCopyBytes).
 MAX_COPIED: Final = 3 * 1024 * 1024
+_NEGATIVE: Final = re.compile(r"-[1-9][0-9]{0,17}")
 _MISSING: Final = {
     "add": 'add operation does not apply: doc is missing path: "{}"',
     "remove": 'remove operation does not apply: doc is missing path: "{}"',
@@ -75,6 +77,14 @@ def _prepared(operation: Object, doc: Any) -> Object | None:
     kind, path = operation["op"], str(operation["path"])
     if not path:
         return operation
+    if "/-" in path:
+        # The index is that in the resulting list.
+        is_within = str(operation.get("from")).rpartition("/")[0] == path.rpartition("/")[0]
+        grows = kind in ("add", "copy") or (kind == "move" and not is_within)
+        path = _from_start(path, doc, grows=grows)
+        operation = {**operation, "path": path}
+    if kind in ("move", "copy"):
+        operation = {**operation, "from": _from_start(str(operation["from"]), doc)}
     source = str(operation["from"]) if kind in ("move", "copy") else path
     *parents, key = [part.replace("~1", "/").replace("~0", "~") for part in source.split("/")[1:]]
     holder = doc
@@ -94,6 +104,17 @@ def _prepared(operation: Object, doc: Any) -> Object | None:
             text = f"Unable to remove nonexistent key: {key}: missing value"
             raise PatchError(f"error in {kind} for path: '{path}': {text}")
     return operation
+
+
+def _from_start(path: str, doc: Any, *, grows: bool = False) -> str:
+    """A path without negative indexes, which count from the end of a list."""
+    parts = path.split("/")
+    for at, part in enumerate(parts[1:], 1):
+        if isinstance(doc, list) and _NEGATIVE.fullmatch(part):
+            index = int(part) + len(doc) + (grows and at == len(parts) - 1)
+            parts[at] = str(index) if index >= 0 else part
+        doc = _member(doc, parts[at].replace("~1", "/").replace("~0", "~"))
+    return "/".join(parts)
 
 
 def _member(holder: Any, key: str) -> Any:

@@ -11,10 +11,14 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json, sub
+from podwire.emulator.kube.apimachinery.patch import typed
+from podwire.emulator.kube.apimachinery.patch.fieldset import difference, union
+from podwire.emulator.kube.apimachinery.patch.fieldtypes import misfit
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.apimachinery.patch.fieldset import PathSet, Walker
+    from podwire.emulator.kube.apimachinery.patch.fieldset import Fields
+    from podwire.emulator.kube.apimachinery.patch.fieldtypes import FieldType
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
@@ -22,21 +26,18 @@ ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL: Final = "kubectl"
 
 
-def client_side_fields(
-    resource: ResourceType, live: Object, have: PathSet, walker: Walker
-) -> PathSet:
-    """The fields that client-side apply set last and that are unchanged since.
-
-    ``have`` are all of the object.
-    """
+def client_side_fields(resource: ResourceType, live: Object, type_: FieldType) -> Fields:
+    """The fields that client-side apply set last and that are unchanged since."""
     try:
         applied = json.loads(dig(live, "metadata", "annotations", ANNOTATION) or "null")
     except ValueError, RecursionError:
         return {}
     if not isinstance(applied, dict) or applied.get("apiVersion") != resource.group_version:
         return {}
-    fields = walker.paths(applied, resource.schema)
-    return {path: value for path, value in fields.items() if have.get(path) == value}
+    if misfit(applied, type_):
+        return {}
+    differing = union(*typed.compare(live, applied, type_, is_applied=True))
+    return difference(typed.applied_fields(applied, type_), differing)
 
 
 def follow(out: Object, manifest: Object) -> None:

@@ -16,3 +16,16 @@ def apply(target: Any, patch: Any) -> Any:
         else:
             out[key] = apply(out.get(key), value)
     return out
+
+
+def without_nulls_in_lists(patch: Any, *, is_in_list: bool = False) -> Any:
+    """A patch as Kubernetes reads it, which also drops the null members of lists' items."""
+    if isinstance(patch, list):
+        return [without_nulls_in_lists(each, is_in_list=True) for each in patch]
+    if not isinstance(patch, dict):
+        return patch
+    return {
+        key: without_nulls_in_lists(value, is_in_list=is_in_list)
+        for key, value in patch.items()
+        if value is not None or not is_in_list
+    }

@@ -1,96 +1,78 @@
-"""Server-side apply and the bookkeeping of field managers (structured-merge-diff, merge.Updater).
+"""Server-side apply, and the ownership of fields that it relies on.
 
-Every manager has one entry per operation and subresource in ``metadata.managedFields``.  An Update
-takes over what it changed; an Apply owns what its manifest names, releases what the manifest no
-longer names (and removes it unless it has another owner), and conflicts where it would change what
-another manager owns.
+An Update takes over what it changed.  An Apply owns what its manifest names, releases what the
+manifest no longer names (and removes it unless it has another owner), and conflicts where it would
+change what another manager owns.
+
+Source: structured-merge-diff's merge.Updater, and apimachinery/pkg/util/managedfields.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.objects import Object, copy_json, copy_without_nulls, dig
-from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied
-from podwire.emulator.kube.apimachinery.patch.fieldset import (
-    MEMBER,
-    Path,
-    PathSet,
-    Walker,
-    item_element,
+from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.objects import (
+    Object,
+    copy_json,
+    dig,
+    drop_nulls,
+    name_of,
+    namespace_of,
 )
-from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied, managers, typed
+from podwire.emulator.kube.apimachinery.patch.fieldset import SELF, Fields, difference, union
+from podwire.emulator.kube.apimachinery.patch.fieldtypes import misfit, refused_nulls, type_of
+from podwire.emulator.kube.apimachinery.patch.managers import Manager, Managers
+from podwire.emulator.kube.apimachinery.schema.shapes import ROOT
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, invalid
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.patch.fieldtypes import FieldType
     from podwire.emulator.kube.apimachinery.resources import ResourceType
-    from podwire.emulator.kube.apimachinery.shapes import FieldShape, Shapes, TypeShape
+    from podwire.emulator.kube.apimachinery.shapes import Shapes
+
+__all__ = ["Manager", "apply", "clean_manifest", "record_update"]
+
+# The manager of what an object had before anybody's writes were recorded.
+BEFORE_FIRST_APPLY: Final = "before-first-apply"
+# Metadata without an owner: the identity, and what the server writes.
+_UNOWNED: Final = frozenset((
+    "name", "namespace", "creationTimestamp", "selfLink", "uid", "generation", "managedFields",
+    "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds",
+))  # fmt: skip
 
 
-class Manager(NamedTuple):
-    """The client of a write: its field manager, the operation and the API version."""
-
-    name: str
-    operation: str
-    api_version: str
-    subresource: str = ""
-
-    def shown(self) -> str:
-        """As conflicts name it."""
-        out = f'"{self.name}"'
-        if self.subresource:
-            out += f' with subresource "{self.subresource}"'
-        return f"{out} using {self.api_version}" if self.operation == "Update" else out
-
-
-class Entry(NamedTuple):
-    """One manager's fields and when they last changed."""
-
-    fields: PathSet
-    time: str
-
-
-Managers = dict[Manager, Entry]
-
-
-def read_managers(obj: Object) -> Managers:
-    """The managers of an object."""
-    out: Managers = {}
-    for raw in dig(obj, "metadata", "managedFields") or []:
-        if not isinstance(raw, dict) or not raw.get("manager"):
-            continue
-        manager = Manager(
-            str(raw["manager"]),
-            str(raw.get("operation") or "Update"),
-            str(raw.get("apiVersion") or ""),
-            str(raw.get("subresource") or ""),
-        )
-        out[manager] = Entry(fieldset.decode(raw.get("fieldsV1")), str(raw.get("time") or ""))
+def _ownable(fields: Fields, resource: ResourceType, subresource: str) -> Fields:
+    """Return the fields of a set that a write to a subresource can own."""
+    ignored = {SELF, "f:kind", "f:apiVersion"}
+    metadata = fields.get("f:metadata", {})
+    metadata = {k: v for k, v in metadata.items() if k != SELF and k[2:] not in _UNOWNED}
+    if subresource == "status":
+        ignored.add("f:spec")
+        writable = resource.strategy.status_metadata
+        if "labels" not in writable:
+            metadata.pop("f:labels", None)
+        if not writable:
+            metadata.clear()
+    elif "f:status" in fields and resource.subresource("status") is not None:
+        ignored.add("f:status")
+    out = {key: node for key, node in fields.items() if key not in ignored}
+    fieldset.put(out, "f:metadata", metadata)
     return out
 
 
-def write_managers(obj: Object, managers: Managers) -> None:
-    """Store the managers that still own something; Apply entries first, then by time and name."""
-    entries: list[Object] = []
-    order = sorted(managers, key=lambda m: (m.operation != "Apply", managers[m].time, m.name))
-    for manager in order:
-        fields, time = managers[manager]
-        if not fields:
-            continue
-        entry: Object = {
-            "manager": manager.name,
-            "operation": manager.operation,
-            "apiVersion": manager.api_version,
-            "time": time,
-            "fieldsType": "FieldsV1",
-            "fieldsV1": fieldset.encode(fields),
-        }
-        if manager.subresource:
-            entry["subresource"] = manager.subresource
-        entries.append(entry)
-    if entries:
-        obj["metadata"]["managedFields"] = entries
-    else:
-        obj["metadata"].pop("managedFields", None)
+def _taken_over(
+    resource: ResourceType, live: Object, type_: FieldType, now: str, *subresources: str
+) -> Managers:
+    """Return the entries of an object that has none."""
+    everything, _ = typed.compare({}, live, type_)
+    out: Managers = {}
+    for subresource in subresources:
+        manager = Manager(BEFORE_FIRST_APPLY, "Update", resource.group_version, subresource)
+        if fields := _ownable(everything, resource, subresource):
+            out[manager] = managers.entry(manager, fields, now)
+    return out
 
 
 def record_update(
@@ -102,22 +84,50 @@ def record_update(
     shapes: Shapes,
 ) -> None:
     """Note in ``new`` who changed what against ``old`` (None: who created it)."""
-    walker = Walker(shapes)
-    after = walker.paths(new, resource.schema)
-    before = walker.paths(old, resource.schema) if old is not None else {}
-    changed = {p: MEMBER for p, v in after.items() if p not in before or before[p] != v}
-    if old is None and not manager.subresource:
-        changed = {p: MEMBER for p in changed if p[0] != "f:status"}
-    managers = read_managers(new)
-    for other, entry in list(managers.items()):
-        kept = {
-            p: MEMBER for p in entry.fields if p in after and (other == manager or p not in changed)
-        }
-        managers[other] = Entry(kept, entry.time)
-    if changed:
-        own = managers.get(manager, Entry({}, now)).fields
-        managers[manager] = Entry({**own, **changed}, now)
-    write_managers(new, managers)
+    type_ = type_of(resource.schema, shapes)
+    given = None if manager.subresource else new["metadata"].get("managedFields")
+    owners = managers.stored(old)
+    # The metadata of a custom resource loses an empty list when it is decoded.
+    is_reset = given == [{}] or (given == [] and not resource.strategy.has_schema)
+    if is_reset:
+        owners = {}
+    elif given and given != dig(old, "metadata", "managedFields"):
+        owners = managers.sent(given) or owners
+    if old is not None and not owners and not is_reset:
+        # Upstream has recorded who wrote these fields, unlike our own programs.
+        owners = _taken_over(resource, old, type_, now, "")
+        if owners and resource.subresource("status") is not None:
+            status = {"status": old.get("status", {})}
+            owners |= _taken_over(resource, status, type_, now, "status")
+    if owners or old is None:
+        # What has no owner needs no comparison.
+        before = old or {"metadata": {k: v for k, v in new["metadata"].items() if k in _UNOWNED}}
+        changed, removed = typed.compare(before, new, type_)
+        changed = _ownable(changed, resource, manager.subresource)
+        if manager.subresource == "scale":
+            removed = union(changed, removed)
+            changed = changed if _is_nonzero(changed, new) and _has_owner(changed, owners) else {}
+        own = managers.fields_of(owners, manager)
+        managers.release(owners, union(changed, removed))
+        if changed:
+            fields = union(difference(own, removed), changed)
+            owners[manager] = managers.entry(manager, fields, _time(manager, now))
+        managers.cap(owners)
+    managers.write(new, owners)
+
+
+def _is_nonzero(count: Fields, obj: Object) -> bool:
+    """Return whether an object's Scale has the count.  It also knows only that field's owners."""
+    return all(dig(obj, *(key[2:] for key in path)) for path in fieldset.paths(count))
+
+
+def _has_owner(fields: Fields, owners: Managers) -> bool:
+    return any(fieldset.intersection(fields, managers.fields_of(owners, m)) for m in owners)
+
+
+def _time(manager: Manager, now: str) -> str | None:
+    """Return the time of a new entry, which upstream loses between a Scale and its parent."""
+    return None if manager.subresource == "scale" else now
 
 
 def apply(
@@ -130,150 +140,153 @@ def apply(
     *,
     force: bool,
 ) -> Object:
-    """The object after a server-side apply.  Raises StatusError 409 for conflicts."""
-    walker = Walker(shapes)
-    wanted = walker.paths(manifest, resource.schema)
-    if live is None:
-        out: Object = copy_json(manifest)
-        write_managers(out, {manager: Entry(wanted, now)})
-        return out
-    have = walker.paths(live, resource.schema)
-    managers = read_managers(live)
-    conflicts = [
-        (other, path)
-        for other, entry in managers.items()
-        if other.name != manager.name or other.operation != "Apply"
-        for path in entry.fields
-        if path in wanted and path in have and have[path] != wanted[path]
-    ]
-    refused = [] if force else conflicts
-    if refused and manager.name == lastapplied.KUBECTL:
-        own = lastapplied.client_side_fields(resource, live, have, walker)
-        refused = [each for each in conflicts if each[1] not in own]
-    if refused:
-        raise _conflict_error(refused)
-    for other, path in conflicts:
-        fields, time = managers[other]
-        managers[other] = Entry({p: MEMBER for p in fields if p != path}, time)
-    merger = Merger(walker, shapes)
-    out = merger.struct(copy_json(live), manifest, shapes.type(resource.schema))
-    before = managers.get(manager, Entry({}, now))
-    others = {p for m, e in managers.items() if m != manager for p in e.fields}
-    # What holds an owned field stays, also if only an empty map was owned before.
-    parents = {p[:at] for p in (*wanted, *others) for at in range(1, len(p))}
-    gone = [p for p in before.fields if p not in wanted and p not in others and p not in parents]
-    for path in sorted(gone, key=len, reverse=True):
-        _remove(out, path, shapes.type(resource.schema), walker, shapes)
+    """Return the object after a server-side apply.  StatusError 400, or 409 for conflicts."""
+    type_, subresource = type_of(resource.schema, shapes), manager.subresource
+    _check_manifest(resource, manifest, type_)
+    live = live or {}
+    owners = managers.stored(live) or _taken_over(resource, live, type_, now, subresource)
+    wanted = _ownable(typed.applied_fields(manifest, type_), resource, subresource)
+    if subresource == "scale" and _is_nonzero(wanted, live) and not _has_owner(wanted, owners):
+        first = Manager(BEFORE_FIRST_APPLY, "Update", resource.group_version, subresource)
+        owners[first] = managers.entry(first, wanted, None)
+    previous = owners.pop(manager.identity(), {})
+    others = {**owners}
+    merged = typed.merge(live, manifest, type_)
+    if difference(last := previous.get("fieldsV1", {}), wanted):
+        owned = wanted
+        for raw in owners.values():
+            owned = union(owned, raw["fieldsV1"])
+        merged = _pruned(merged, last, owned, type_)
+    changed, removed = typed.compare(live, merged, type_, is_applied=True)
+    # Upstream would not have stored these empty values, so the apply adds them.
+    omitted = fieldset.intersection(typed.omitted_fields(live, type_), wanted)
+    changed = _ownable(union(changed, omitted), resource, subresource)
+    removed = _ownable(removed, resource, subresource)
+    if not force:
+        _check_conflicts(resource, live, changed, owners, manager, type_)
+    managers.release(owners, union(changed, removed))
+    out = _decoded(resource, merged, shapes)
+    if resource.schema == ROOT:
+        _check_nulls(resource, live, out, subresource, type_)
     if manager.name == lastapplied.KUBECTL:
         lastapplied.follow(out, manifest)
-    changed = set(before.fields) != set(wanted)
-    managers[manager] = Entry(wanted, now if changed or not before.time else before.time)
-    write_managers(out, managers)
+    is_same = (merged == live and not omitted) or (
+        wanted == last and owners == others and _has_no_effect(resource, live, out, manager, type_)
+    )
+    time = previous.get("time") if is_same else _time(manager, now)
+    owners[manager.identity()] = managers.entry(manager, wanted, time)
+    managers.write(out, copy_json(owners))
     return out
 
 
-def _conflict_error(conflicts: list[tuple[Manager, Path]]) -> StatusError:
-    causes = [
-        {
-            "reason": "FieldManagerConflict",
-            "message": f"conflict with {manager.shown()}",
-            "field": fieldset.text(path),
-        }
-        for manager, path in conflicts
-    ]
-    if len(conflicts) == 1:
-        manager, path = conflicts[0]
-        message = (
-            f"Apply failed with 1 conflict: conflict with {manager.shown()}: {fieldset.text(path)}"
-        )
-    else:
-        lines: list[str] = []
-        for manager in sorted({m for m, _ in conflicts}):
-            lines.append(f"conflicts with {manager.shown()}:")
-            lines += [f"- {fieldset.text(p)}" for m, p in conflicts if m == manager]
-        message = f"Apply failed with {len(conflicts)} conflicts: " + "\n".join(lines)
-    return StatusError(409, "Conflict", message, {"causes": causes})
+def _check_manifest(resource: ResourceType, manifest: Object, type_: FieldType) -> None:
+    version, kind = manifest.get("apiVersion") or "", manifest.get("kind") or ""
+    named = f"{'' if '/' in str(version) else '/'}{version}, Kind={kind}"
+    if (version, kind) != (resource.group_version, resource.kind):
+        raise bad_request(f"invalid object type: {named}")
+    if problem := misfit(manifest, type_):
+        what = f"{namespace_of(manifest)}/{name_of(manifest)}; {named}"
+        raise bad_request(f"failed to create typed patch object ({what}): {problem}")
 
 
-class Merger:
-    """Merges a manifest into the current object."""
+def _pruned(merged: Object, last: Fields, owned: Fields, type_: FieldType) -> Object:
+    """Remove what the applier had and nobody owns now, with the unowned fields inside it."""
 
-    __slots__ = ("_shapes", "_walker")
+    def fields_of(obj: Object) -> Fields:
+        return typed.with_holders(typed.applied_fields(obj, type_), type_)
 
-    def __init__(self, walker: Walker, shapes: Shapes) -> None:
-        self._walker = walker
-        self._shapes = shapes
+    def missing_without(fields: Fields) -> Fields:
+        return difference(present, fields_of(typed.remove(merged, fields, type_)))
 
-    def struct(self, live: Object, manifest: Object, shape: TypeShape | None) -> Object:
-        """``live`` with the fields of a manifest; both are of this type."""
-        for key, value in manifest.items():
-            field = shape.field(key) if shape is not None else None
-            live[key] = self._value(live.get(key), value, field)
-        return live
-
-    def _value(self, live: Any, value: Any, field: FieldShape | None) -> Any:
-        if isinstance(value, dict) and isinstance(live, dict) and not self._walker.atomic(field):
-            return self.struct(live, value, self._walker.struct_of(field))
-        if (
-            isinstance(value, list)
-            and isinstance(live, list)
-            and field is not None
-            and field.list_type in ("map", "set")
-        ):
-            return self._list(live, value, field)
-        return copy_json(value)
-
-    def _list(self, live: list[Any], value: list[Any], field: FieldShape) -> list[Any]:
-        shape = self._shapes.type(field.struct) if field.struct else None
-        at = {item_element(item, field): i for i, item in enumerate(live)}
-        for item in value:
-            index = at.get(item_element(item, field))
-            if index is None:
-                live.append(copy_json(item))
-            elif isinstance(item, dict):
-                live[index] = self.struct(live[index], item, shape)
-        return live
+    present, last = fields_of(merged), typed.with_holders(last, type_)
+    # The name keeps the metadata alive.
+    last = difference(last, {"f:metadata": {}})
+    unowned = difference(missing_without(last), typed.with_holders(owned, type_))
+    out: Object = typed.remove(merged, fieldset.intersection(missing_without(unowned), last), type_)
+    return out
 
 
-def _remove(obj: Any, path: Path, shape: TypeShape | None, walker: Walker, shapes: Shapes) -> None:
-    """Delete what a path names, and containers that are empty afterwards."""
-    head, rest = path[0], path[1:]
-    if not isinstance(obj, dict) or not head.startswith("f:"):
-        return
-    key = head[2:]
-    if key not in obj:
-        return
-    field = shape.field(key) if shape is not None else None
-    if not rest:
-        del obj[key]
-        return
-    value = obj[key]
-    if isinstance(value, list) and field is not None:
-        _remove_item(value, rest, field, walker, shapes)
-    else:
-        inner = shapes.type("meta.v1.ObjectMeta") if key == "metadata" else walker.struct_of(field)
-        _remove(value, rest, inner, walker, shapes)
-    if value in ({}, []) and key != "metadata":
-        del obj[key]
+def _decoded(resource: ResourceType, merged: Object, shapes: Shapes) -> Object:
+    """Return a copy as the server decodes any other body, such as with canonical quantities."""
+    out: Object = copy_json(merged)
+    try:
+        strict.check(out, "" if resource.schema == ROOT else resource.schema, shapes, strict=False)
+    except strict.DecodeError as error:
+        raise bad_request(f"failed to convert new typed object to object: {error}") from None
+    return out
 
 
-def _remove_item(
-    items: list[Any], path: Path, field: FieldShape, walker: Walker, shapes: Shapes
+def _check_nulls(
+    resource: ResourceType, live: Object, out: Object, subresource: str, type_: FieldType
 ) -> None:
-    element, rest = path[0], path[1:]
-    for i, item in enumerate(items):
-        if item_element(item, field) != element:
-            continue
-        if not rest or rest == (".",):
-            del items[i]
-        else:
-            _remove(item, rest, shapes.type(field.struct), walker, shapes)
+    """Refuse the nulls of a custom resource, which only other writes prune.
+
+    They also replace a map or a list whose last field the applier has released.
+    """
+    # An absent status counts as null, and what is unchanged is not validated.
+    changed = (key for key in out if key != "status" or out[key] != live.get(key))
+    parts = _ownable({f"f:{key}": {} for key in changed}, resource, subresource)
+    written = {key: value for key, value in out.items() if f"f:{key}" in parts}
+    if found := [*refused_nulls(written, type_, "")]:
+        raise invalid(resource.kind, resource.group, name_of(out), found)
+
+
+def _has_no_effect(
+    resource: ResourceType, live: Object, out: Object, manager: Manager, type_: FieldType
+) -> bool:
+    """Return whether defaults restore the stored object.
+
+    The entry then keeps its time, because a write would wake the applier again.
+    """
+    strategy, new = resource.strategy, copy_json(out)
+    drop_nulls(new["metadata"] if strategy.has_schema or strategy.keeps_nulls else new)
+    strategy.prepare_for_update(new, live)
+    strategy.set_defaults(new)
+    strategy.begin(new, live)
+    changed, removed = typed.compare(live, new, type_)
+    return not _ownable(union(changed, removed), resource, manager.subresource)
+
+
+def _check_conflicts(
+    resource: ResourceType,
+    live: Object,
+    changed: Fields,
+    owners: Managers,
+    manager: Manager,
+    type_: FieldType,
+) -> None:
+    if manager.name == lastapplied.KUBECTL and _has_owner(changed, owners):
+        changed = difference(changed, lastapplied.client_side_fields(resource, live, type_))
+    conflicts = {
+        owner: [fieldset.text(path) for path in fieldset.paths(both)]
+        for owner in sorted(owners)
+        if (both := fieldset.intersection(changed, owners[owner]["fieldsV1"]))
+    }
+    if manager.subresource == "scale":
+        conflicts = {
+            m._replace(api_version="autoscaling/v1"): [".spec.replicas"] for m in conflicts
+        }
+    causes = [
+        {"reason": "FieldManagerConflict", "message": f"conflict with {m.shown()}", "field": path}
+        for m, paths in conflicts.items()
+        for path in paths
+    ]
+    if not causes:
         return
+    if len(causes) == 1:
+        message = f"Apply failed with 1 conflict: {causes[0]['message']}: {causes[0]['field']}"
+    else:
+        message = f"Apply failed with {len(causes)} conflicts: " + "\n".join(
+            "\n- ".join((f"conflicts with {m.shown()}:", *paths)) for m, paths in conflicts.items()
+        )
+    raise StatusError(409, "Conflict", message, {"causes": causes})
 
 
 def clean_manifest(manifest: Object) -> Object:
-    """A manifest without nulls; StatusError 400 if it contains managedFields."""
-    if dig(manifest, "metadata", "managedFields"):
-        raise StatusError(400, "BadRequest", "metadata.managedFields must be nil")
-    out: Object = copy_without_nulls(manifest)
-    return out
+    """Return a manifest with ``metadata``; StatusError 400 if it contains managedFields."""
+    if dig(manifest, "metadata", "managedFields") is not None:
+        raise bad_request("metadata.managedFields must be nil")
+    metadata = manifest.get("metadata") or {}
+    if not isinstance(metadata, dict):
+        raise bad_request("metadata must be an object")
+    return {**manifest, "metadata": metadata}

@@ -1,224 +1,196 @@
 """Strategic merge patch (apimachinery/pkg/util/strategicpatch/patch.go).
 
-Lists of structs with a merge key merge item by item; other lists are replaced.  Directives:
-``$patch: replace|delete|merge``, ``$deleteFromPrimitiveList/F``, ``$setElementOrder/F``,
-``$retainKeys``.
+Lists with the strategy ``merge`` merge item by item; other lists are replaced.  Directives:
+``$patch: replace|delete``, ``$deleteFromPrimitiveList/F``, ``$setElementOrder/F``, ``$retainKeys``.
+They work only where the target has something to merge with.
 """
 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.shapes import FieldShape
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from podwire.emulator.kube.apimachinery.shapes import FieldShape, Shapes, TypeShape
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.apimachinery.shapes import Shapes, TypeShape
 
 DIRECTIVE: Final = "$patch"
 DELETE_FROM: Final = "$deleteFromPrimitiveList/"
 SET_ORDER: Final = "$setElementOrder/"
 RETAIN_KEYS: Final = "$retainKeys"
+_UNKNOWN: Final = FieldShape("x")
 
 
 class PatchError(UsageError):
-    """A patch that cannot be applied; an API server answers 400 or 422 with this text."""
+    """A patch that cannot be applied; an API server answers 400 with this text."""
 
 
-def apply(target: Any, patch: Any, type_name: str, shapes: Shapes) -> dict[str, Any]:
-    """The patched object; ``target`` is not changed.  Raises PatchError."""
+def apply(target: Any, patch: Any, type_name: str, shapes: Shapes) -> Object:
+    """The patched object, which shares parts with both arguments; neither is changed.
+
+    Raises PatchError.
+    """
     if not isinstance(patch, dict):
         raise PatchError("a strategic merge patch must be a JSON object")
-    base = copy_json(target) if isinstance(target, dict) else {}
-    merged = _Merger(shapes).struct(base, copy_json(patch), shapes.type(type_name))
-    assert isinstance(merged, dict)
-    return merged
+    base = target if isinstance(target, dict) else {}
+    return _merge(base, patch, shapes.type(type_name), shapes)
 
 
-class _Merger:
-    __slots__ = ("_shapes",)
-
-    def __init__(self, shapes: Shapes) -> None:
-        self._shapes = shapes
-
-    def struct(
-        self, target: dict[str, Any], patch: dict[str, Any], shape: TypeShape | None
-    ) -> dict[str, Any]:
-        directive = patch.pop(DIRECTIVE, None)
-        if directive == "replace":
-            return cast("dict[str, Any]", _clean(patch))
-        if directive == "delete":
-            return {}
-        if directive not in (None, "merge"):
-            raise PatchError(f"Unknown patch type: {directive} in map")
-        retained = patch.pop(RETAIN_KEYS, None)
-        if retained is not None:
-            self._retain(target, patch, retained)
-        orders: dict[str, list[Any]] = {}
-        for key in list(patch):
-            if key.startswith(DELETE_FROM):
-                field = key.removeprefix(DELETE_FROM)
-                gone = patch.pop(key)
-                if not isinstance(gone, list):
-                    raise PatchError(f"{key} must be a list")
-                if isinstance(target.get(field), list):
-                    names = _places(gone)
-                    target[field] = [v for v in target[field] if _hashable(v) not in names]
-            elif key.startswith(SET_ORDER):
-                order = patch.pop(key)
-                if not isinstance(order, list):
-                    raise PatchError(f"{key} must be a list")
-                orders[key.removeprefix(SET_ORDER)] = order
-        for key, value in patch.items():
-            self._member(target, key, value, shape, orders)
-        for key, order in orders.items():
-            if key not in patch and isinstance(target.get(key), list):
-                known = shape.field(key) if shape is not None else None
-                merge_key = known.merge_key if known else ""
-                live = _places(target[key], merge_key)
-                target[key] = _reorder(target[key], live, order, merge_key)
-        return target
-
-    @staticmethod
-    def _retain(target: dict[str, Any], patch: dict[str, Any], retained: Any) -> None:
-        if not isinstance(retained, list):
-            raise PatchError("$retainKeys must be a list")
-        for key in patch:
-            if key not in retained and not key.startswith("$"):
-                raise PatchError(f"the patch sets {quote(key)}, which is not in its $retainKeys")
-        for key in [k for k in target if k not in retained]:
-            del target[key]
-
-    def _member(
-        self,
-        target: dict[str, Any],
-        key: str,
-        value: Any,
-        shape: TypeShape | None,
-        orders: dict[str, list[Any]],
-    ) -> None:
-        if value is None:
-            target.pop(key, None)
-            return
-        field = shape.field(key) if shape is not None else None
-        current = target.get(key)
-        if isinstance(value, dict):
-            inner = current if isinstance(current, dict) else {}
-            target[key] = self.struct(inner, value, self._inner_type(field))
-        elif isinstance(value, list):
-            target[key] = self._list(
-                current if isinstance(current, list) else [], value, field, orders.get(key)
-            )
+def _merge(target: Object, patch: Object, shape: TypeShape | None, shapes: Shapes) -> Object:
+    if DIRECTIVE in patch:
+        if patch[DIRECTIVE] not in ("replace", "delete"):
+            raise PatchError(f"unknown patch type: {patch[DIRECTIVE]} in map")
+        is_replaced = patch[DIRECTIVE] == "replace"
+        return {key: value for key, value in patch.items() if is_replaced and key != DIRECTIVE}
+    out = _retained(target, patch) if RETAIN_KEYS in patch else {**target}
+    for key, value in patch.items():
+        name = key.removeprefix(SET_ORDER)
+        if key == RETAIN_KEYS or key.startswith(DELETE_FROM) or SET_ORDER + key in patch:
+            continue
+        field = (shape.field(name) if shape is not None else None) or _UNKNOWN
+        current = field.as_written(out.get(name))
+        if name != key:
+            if (items := _with_order(current, patch, name, field, shapes)) is not None:
+                out[name] = items
+        elif isinstance(value, dict) and isinstance(current, dict):
+            inner = shapes.type(field.code[1:]) if field.code[0] == "@" else None
+            is_replaced = "replace" in field.strategies
+            out[key] = value if is_replaced else _merge(current, value, inner, shapes)
+        elif isinstance(value, list) and isinstance(current, list) and current:
+            out[key], _ = _merge_list(current, value, field, shapes)
+        elif value is None or _is_directive(value):
+            out.pop(key, None)
         else:
-            target[key] = value
+            out[key] = _plain(value)
+    for key, value in patch.items():
+        if (name := key.removeprefix(DELETE_FROM)) != key:
+            if value is None:
+                out.pop(name, None)
+            elif isinstance(value, list) and isinstance(out.get(name), list):
+                gone = _places(value)
+                out[name] = [copy_json(v) for v in out[name] if _identity(v) not in gone]
+    return out
 
-    def _inner_type(self, field: FieldShape | None) -> TypeShape | None:
-        if field is None or not field.code.startswith("@"):
-            return None
-        return self._shapes.type(field.struct)
 
-    def _list(
-        self,
-        target: list[Any],
-        patch: list[Any],
-        field: FieldShape | None,
-        order: list[Any] | None,
-    ) -> list[Any]:
-        if field is None or "merge" not in field.strategies:
-            return cast("list[Any]", _clean([v for v in patch if not _is_directive(v)]))
-        if not field.struct:
-            names = _places(target)
-            merged = target + [v for v in patch if _hashable(v) not in names]
-            return merged if order is None else _reorder(merged, names, order, "")
-        key = field.merge_key
-        if any(isinstance(v, dict) and v.get(DIRECTIVE) == "replace" for v in patch):
-            return cast("list[Any]", _clean([v for v in patch if not _is_directive(v)]))
-        live = _places(target, key)
-        merged = self._merge_items(list(target), patch, key, field)
-        return merged if order is None else _reorder(merged, live, order, key)
+def _retained(target: Object, patch: Object) -> Object:
+    """The target's members that ``$retainKeys`` names; it must name all that the patch sets."""
+    is_list = isinstance(patch[RETAIN_KEYS], list)
+    kept = _places(patch[RETAIN_KEYS]) if is_list else {}
+    directives = (RETAIN_KEYS, DELETE_FROM, SET_ORDER)
+    names = (k for k, v in patch.items() if v is not None and not k.startswith(directives))
+    if not is_list or any(name not in kept for name in names):
+        raise PatchError("invalid patch format of retainKeys")
+    return {key: value for key, value in target.items() if key in kept}
 
-    def _merge_items(
-        self, target: list[Any], patch: list[Any], key: str, field: FieldShape
-    ) -> list[Any]:
-        shape = self._shapes.type(field.struct)
-        places: dict[Any, list[int]] = {}
-        for place, have in enumerate(target):
-            if isinstance(have, dict):
-                places.setdefault(_hashable(have.get(key)), []).append(place)
-        deleted: set[int] = set()
-        for item in patch:
-            if not isinstance(item, dict):
-                raise PatchError(f"expected an object in a list merged by {quote(key)}")
-            if key not in item:
-                raise PatchError(f"map: {item} does not contain declared merge key: {key}")
-            name = _hashable(item[key])
-            if item.get(DIRECTIVE) == "delete":
-                deleted.update(places.pop(name, ()))
-            elif name in places:
-                first = places[name][0]
-                target[first] = self.struct(target[first], item, shape)
-            else:
-                places[name] = [len(target)]
-                target.append(self.struct({}, item, shape))
-        return [have for place, have in enumerate(target) if place not in deleted]
+
+def _with_order(
+    current: Any, patch: Object, name: str, field: FieldShape, shapes: Shapes
+) -> list[Any] | None:
+    """A list after its part of the patch and its ``$setElementOrder``; None if there is none."""
+    order, items, key = patch[SET_ORDER + name], patch.get(name, []), field.merge_key
+    if not all(isinstance(each, list) for each in (order, items, current or [])):
+        raise PatchError("invalid patch format of setElementOrder list")
+    remaining = (_identity(each, key) for each in order)
+    named = (_identity(each, key) for each in items if not _is_directive(each))
+    if order and not all(each in remaining for each in named):
+        raise PatchError(f"The order in patch list {name} doesn't match its $setElementOrder list")
+    if not current and not items:
+        if name in patch:
+            raise PatchError("no elements in any of the given slices")
+        return None
+    if not current:
+        merged, live = _plain(items), []
+    elif name in patch:
+        merged, live = _merge_list(current, items, field, shapes)
+    else:
+        merged, live = copy_json(current), current
+    if not key and any(isinstance(each, dict) for each in merged):
+        raise PatchError(f"cannot order {name}, which has no merge key")
+    return _ordered(merged, live, order, key)
+
+
+def _merge_list(
+    current: list[Any], patch: list[Any], field: FieldShape, shapes: Shapes
+) -> tuple[list[Any], list[Any]]:
+    """The merged list, and what ``$setElementOrder`` then takes for the stored one."""
+    key = field.merge_key
+    if "merge" not in field.strategies:
+        return patch, current
+    if any(
+        type(each) is not type(current[0]) for each in patch if not (key and isinstance(each, dict))
+    ):
+        raise PatchError("list element types are not identical")
+    if not key:
+        merged = [*{_identity(each): each for each in current + patch}.values()]
+        return _ordered(merged, current, patch, ""), current
+    items = [each for each in patch if not _is_directive(each)]
+    directives = [each for each in patch if _is_directive(each)]
+    for each in directives:
+        if each[DIRECTIVE] not in ("replace", "delete"):
+            raise PatchError(f"unknown patch type: {each[DIRECTIVE]} in map")
+    deleted = _places([each for each in directives if each[DIRECTIVE] == "delete"], key)
+    if any(each[DIRECTIVE] == "replace" for each in directives):
+        return _ordered(items, items, [], key), current
+    live = [each for each in current if _identity(each, key) not in deleted]
+    merged, places = copy_json(live), _places(live, key)
+    for item in items:
+        place = places.setdefault(_identity(item, key), len(merged))
+        if place == len(merged):
+            merged.append(item)
+        else:
+            merged[place] = _merge(merged[place], item, shapes.type(field.struct), shapes)
+    # Upstream merges in place, so new items seem to have been stored where others were deleted.
+    return _ordered(merged, live, items, key), merged[: len(current)]
+
+
+def _ordered(merged: list[Any], live: list[Any], order: list[Any], key: str) -> list[Any]:
+    """Sort the items that ``order`` names by it, and interleave the others as they are in ``live``.
+
+    An item that is not in ``live`` goes before all others that are still to be placed.
+    """
+    wanted, stored = _places(order, key), _places(live, key)
+    keyed = [(_identity(each, key), each) for each in merged]
+    named = sorted((p for p in keyed if p[0] in wanted), key=lambda p: wanted[p[0]])
+    others = sorted((p for p in keyed if p[0] not in wanted), key=lambda p: stored.get(p[0], -1))
+    out: list[Any] = []
+    at = 0
+    for name, item in named:
+        while at < len(others) and 0 <= stored.get(others[at][0], -1) < stored.get(name, -1):
+            out.append(others[at][1])
+            at += 1
+        out.append(item)
+    return out + [item for _, item in others[at:]]
 
 
 def _is_directive(value: Any) -> bool:
     return isinstance(value, dict) and DIRECTIVE in value
 
 
-def _identities(values: list[Any], key: str) -> list[Any]:
-    """The identity of each list item, for use in dicts."""
-    return [_hashable(v.get(key) if key and isinstance(v, dict) else v) for v in values]
+def _identity(item: Any, key: str = "") -> Any:
+    """What identifies an item of a list, for use in dicts."""
+    if key:
+        if not isinstance(item, dict) or key not in item:
+            raise PatchError(f"map: {item} does not contain declared merge key: {key}")
+        item = item[key]
+    return json.dumps(item, sort_keys=True).encode() if isinstance(item, dict | list) else item
 
 
-def _hashable(value: Any) -> Any:
-    """The value itself or, for a list or dict, its JSON as bytes."""
-    if isinstance(value, dict | list):
-        return json.dumps(value, sort_keys=True).encode()
-    return value
-
-
-def _places(values: list[Any], key: str = "") -> dict[Any, int]:
+def _places(items: list[Any], key: str = "") -> dict[Any, int]:
     """Each item's first place."""
     places: dict[Any, int] = {}
-    for place, name in enumerate(_identities(values, key)):
-        places.setdefault(name, place)
+    for place, item in enumerate(items):
+        places.setdefault(_identity(item, key), place)
     return places
 
 
-def _reorder(merged: list[Any], live: Mapping[Any, int], order: list[Any], key: str) -> list[Any]:
-    """Order a merged list: the patch's order, mixed with items only the live list has.
-
-    Two sorted lists are merged by where both items were in the live list, whose ``_places`` are
-    ``live``; where one of them is new, the live list's item goes first (upstream
-    normalizeElementOrder, mergeSortedSlice).
-    """
-    wanted = _places(order, key)
-    keyed = list(zip(_identities(merged, key), merged, strict=True))
-    named = sorted((p for p in keyed if p[0] in wanted), key=lambda p: wanted[p[0]])
-    server_only = [p for p in keyed if p[0] not in wanted]
-    out: list[Any] = []
-    left = right = 0
-    while left < len(named) and right < len(server_only):
-        ours, theirs = live.get(named[left][0]), live.get(server_only[right][0])
-        if ours is not None and theirs is not None and ours < theirs:
-            out.append(named[left][1])
-            left += 1
-        else:
-            out.append(server_only[right][1])
-            right += 1
-    return out + [value for _, value in named[left:] + server_only[right:]]
-
-
-def _clean(value: Any) -> Any:
-    """A patch's value without directives and nulls, for where there is nothing to merge with."""
+def _plain(value: Any) -> Any:
+    """A new value without its nulls, and without the parts that have a ``$patch``."""
     if isinstance(value, dict):
-        return {k: _clean(v) for k, v in value.items() if v is not None and not k.startswith("$")}
+        return {k: _plain(v) for k, v in value.items() if v is not None and not _is_directive(v)}
     if isinstance(value, list):
-        return [_clean(v) for v in value]
+        return [_plain(each) for each in value if not _is_directive(each)]
     return value

@@ -18,35 +18,41 @@ _SCALARS: Final = {"string": "s", "integer": "I", "number": "n", "boolean": "b"}
 def schema_shapes(schema: Object, known: Shapes) -> Shapes:
     """The types of a schema, ``ROOT`` among them, plus the built-in ones."""
     types: dict[str, dict[str, Any]] = {}
-    root = _struct(schema, ROOT, types)
-    root["f"] |= {"apiVersion": "s", "kind": "s", "metadata": "@meta.v1.ObjectMeta"}
+    _struct({**schema, "x-kubernetes-embedded-resource": True}, ROOT, types)
     return known.extended(types)
 
 
-def _struct(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> dict[str, Any]:
-    found: dict[str, Any] = {"f": {}, "l": {}, "m": []}
+def _struct(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> None:
+    found: dict[str, Any] = {"f": {}, "l": {}, "m": [], "d": {}, "n": []}
     for field, inner in (schema.get("properties") or {}).items():
         found["f"][field] = _code(inner, f"{name}.{field}", types)
-        if inner.get("x-kubernetes-list-type"):
-            keys = items(inner, "x-kubernetes-list-map-keys")
-            found["l"][field] = [inner["x-kubernetes-list-type"], keys]
+        values = inner.get("additionalProperties")
+        listed = values if isinstance(values, dict) else inner
+        if listed.get("x-kubernetes-list-type"):
+            keys = items(listed, "x-kubernetes-list-map-keys")
+            found["l"][field] = [listed["x-kubernetes-list-type"], keys]
         if inner.get("x-kubernetes-map-type") == "atomic":
             found["m"].append(field)
+        if "default" in inner:
+            found["d"][field] = inner["default"]
+        if any(each.get("nullable") or "default" in each for each in (inner, listed)):
+            found["n"].append(field)
+    found["o"] = schema.get("x-kubernetes-preserve-unknown-fields") or not found["f"]
+    found["a"] = name != ROOT and schema.get("x-kubernetes-map-type") == "atomic"
+    if schema.get("x-kubernetes-embedded-resource"):
+        found["f"] |= {"apiVersion": "s", "kind": "s", "metadata": "@meta.v1.ObjectMeta"}
     types[name] = found
-    return found
 
 
 def _code(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> str:
     if schema.get("x-kubernetes-int-or-string"):
         return "o"
-    if schema.get("x-kubernetes-preserve-unknown-fields"):
-        return "x"
     match schema.get("type"):
         case "array":
             return "[" + _code(schema.get("items") or {}, f"{name}[]", types)
         case "object" if isinstance(schema.get("additionalProperties"), dict):
             return "{" + _code(schema["additionalProperties"], f"{name}{{}}", types)
-        case "object" if schema.get("properties"):
+        case "object":
             _struct(schema, name, types)
             return f"@{name}"
     return _SCALARS.get(str(schema.get("type")), "x")

@@ -10,8 +10,8 @@ import pytest
 
 from podwire.agents.apiserver.definitions import shapes
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
-from podwire.emulator.kube.apimachinery.objects import copy_json
-from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied, serverside
+from podwire.emulator.kube.apimachinery.objects import copy_json, drop_nulls
+from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied, managers, serverside
 from podwire.emulator.kube.apimachinery.patch.serverside import Manager
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 from podwire.emulator.kube.apimachinery.schema.shapes import ROOT, schema_shapes
@@ -25,7 +25,8 @@ EDITOR = Manager("editor", "Update", "apps/v1")
 
 def manifest(*containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
     template = {"spec": {"containers": list(containers)}}
-    return {"metadata": {"name": "d"}, "spec": {"template": template, **spec}}
+    kind = {"apiVersion": "apps/v1", "kind": "Deployment"}
+    return {**kind, "metadata": {"name": "d"}, "spec": {"template": template, **spec}}
 
 
 def apply(
@@ -40,6 +41,15 @@ def update(live: dict[str, Any], who: Manager, **spec: Any) -> dict[str, Any]:
     serverside.record_update(DEPLOYMENTS, live, new, who, "T", shapes())
     found: dict[str, Any] = new
     return found
+
+
+def owners(obj: dict[str, Any]) -> dict[str, list[str]]:
+    return {
+        f"{manager.name} {manager.subresource}".strip(): [
+            fieldset.text(path) for path in fieldset.paths(entry["fieldsV1"])
+        ]
+        for manager, entry in managers.stored(obj).items()
+    }
 
 
 def containers(obj: dict[str, Any]) -> list[dict[str, Any]]:
@@ -100,9 +110,8 @@ def test_shared_fields_stay_until_the_last_owner_leaves() -> None:
 def test_an_update_takes_ownership_and_then_conflicts_name_its_api_version() -> None:
     obj = apply(None, manifest({"name": "c", "image": "i"}, replicas=1), ALICE)
     obj = update(obj, EDITOR, replicas=3)
-    owners = {m.name: sorted(e.fields) for m, e in serverside.read_managers(obj).items()}
-    assert owners["editor"] == [("f:spec", "f:replicas")]
-    assert ("f:spec", "f:replicas") not in owners["alice"]
+    assert owners(obj)["editor"] == [".spec.replicas"]
+    assert ".spec.replicas" not in owners(obj)["alice"]
     with pytest.raises(
         StatusError, match=r'conflict with "editor" using apps/v1: \.spec\.replicas'
     ):
@@ -119,11 +128,9 @@ def test_several_conflicts_are_listed_by_manager() -> None:
     )
 
 
-def test_field_sets_round_trip_through_fields_v1() -> None:
-    wanted = manifest({"name": "c", "ports": [{"containerPort": 80}]}, paused=True)
-    paths = fieldset.Walker(shapes()).paths(wanted, DEPLOYMENTS.schema)
-    encoded = fieldset.encode(paths)
-    assert sorted(fieldset.decode(encoded)) == sorted(paths)
+def test_a_key_that_an_item_omits_has_its_default() -> None:
+    obj = apply(None, manifest({"name": "c", "ports": [{"containerPort": 80}]}), ALICE)
+    encoded = obj["metadata"]["managedFields"][0]["fieldsV1"]
     item = encoded["f:spec"]["f:template"]["f:spec"]["f:containers"]['k:{"name":"c"}']
     assert item["f:ports"] == {
         'k:{"containerPort":80,"protocol":"TCP"}': {".": {}, "f:containerPort": {}}
@@ -145,7 +152,8 @@ def test_managers_share_the_lists_of_custom_resources() -> None:
     widgets = ResourceType("example.com", "v1", "Widget", "widgets", schema=ROOT)
 
     def put(live: dict[str, Any] | None, who: Manager, *items: dict[str, Any]) -> dict[str, Any]:
-        wanted = {"metadata": {"name": "w"}, "spec": {"parts": list(items)}}
+        kind = {"apiVersion": "example.com/v1", "kind": "Widget"}
+        wanted = {**kind, "metadata": {"name": "w"}, "spec": {"parts": list(items)}}
         return serverside.apply(widgets, live, wanted, who, "T", types, force=False)
 
     obj = put(None, ALICE, {"id": "a", "size": 1})
@@ -182,3 +190,85 @@ def test_kubectl_goes_from_client_side_to_server_side_apply_without_conflicts() 
     scaled = update(made, EDITOR, replicas=7)
     with pytest.raises(StatusError, match=r"Apply failed with 1 conflict: .*\.spec\.replicas"):
         apply(scaled, second, kubectl)
+
+
+def test_items_follow_the_manifest_and_those_of_others_keep_their_places() -> None:
+    a, b, c, d = ({"name": name} for name in "abcd")
+    obj = apply(apply(None, manifest(a, b), ALICE), manifest(b, c), BOB)
+    assert containers(apply(obj, manifest(d, b, a), ALICE)) == [d, b, c, a]
+
+
+def test_an_object_without_managers_conflicts_as_before_first_apply() -> None:
+    stored = manifest({"name": "c", "image": "i"}, replicas=1)
+    with pytest.raises(StatusError, match=r'"before-first-apply" using apps/v1: \.spec\.replicas'):
+        apply(stored, manifest({"name": "c"}, replicas=2), ALICE)
+
+
+def test_an_update_of_an_object_without_managers_owns_only_what_it_changes() -> None:
+    obj = update(
+        manifest(replicas=1, paused=True) | {"status": {"replicas": 1}}, EDITOR, replicas=2
+    )
+    assert owners(obj) == {
+        "before-first-apply": [".spec.paused"],
+        "before-first-apply status": [".status.replicas"],
+        "editor": [".spec.replicas"],
+    }
+
+
+def test_the_oldest_of_more_than_ten_updaters_are_merged() -> None:
+    old, obj = None, manifest()
+    for second in range(12):
+        obj["metadata"].setdefault("labels", {})[f"l{second}"] = ""
+        who = EDITOR._replace(name=f"m{second}")
+        serverside.record_update(DEPLOYMENTS, old, obj, who, f"T{second:02}", shapes())
+        old = copy_json(obj)
+    assert [*owners(obj)] == ["ancient-changes", *(f"m{second}" for second in range(3, 12))]
+    labels = [f".metadata.labels{key}" for key in ("", ".l0", ".l1", ".l2")]
+    assert owners(obj)["ancient-changes"] == labels
+
+
+def test_an_apply_keeps_its_time_unless_the_defaulted_object_changes() -> None:
+    def time_after(cpu: str) -> str:
+        wanted = manifest({"name": "c", "resources": {"limits": {"cpu": cpu}}, "env": []})
+        wanted["spec"]["strategy"] = {"type": None}
+        obj = serverside.apply(DEPLOYMENTS, live, wanted, ALICE, "later", shapes(), force=False)
+        return str(obj["metadata"]["managedFields"][0]["time"])
+
+    live = manifest({"name": "c", "resources": {"limits": {"cpu": "0.5"}}}, strategy={"type": None})
+    live = drop_nulls(apply(None, live, ALICE))
+    DEPLOYMENTS.strategy.set_defaults(live)
+    assert [time_after(cpu) for cpu in ("0.5", "0.6")] == ["T", "later"]
+
+
+@pytest.mark.parametrize(
+    ("wanted", "error"),
+    [
+        (manifest() | {"kind": None}, "invalid object type: apps/v1, Kind=$"),
+        (manifest(replica=1), r"\.spec\.replica: field not declared in schema"),
+        (manifest(replicas="1"), r"\.spec\.replicas: expected numeric"),
+        (manifest(replicas=1.5), "cannot unmarshal number 1.5"),
+        (
+            manifest({"name": "c", "env": [{"name": "A"}, {"name": "A"}]}),
+            r'\.env: duplicate entries for key \[name="A"\]',
+        ),
+    ],
+)
+def test_a_manifest_that_does_not_fit_is_refused(wanted: dict[str, Any], error: str) -> None:
+    with pytest.raises(StatusError, match=error) as caught:
+        apply(None, wanted, ALICE)
+    assert caught.value.code == 400
+
+
+def test_malformed_entries_that_earlier_releases_stored_do_no_harm() -> None:
+    fields = {
+        "f:spec": {"f:replicas": 5, "f:a": [1], "f:template": {"f:spec": {"f:containers": 1}}}
+    }
+    stored = manifest({"name": "c"}, replicas=1)
+    stored["metadata"]["managedFields"] = [
+        {},
+        {"fieldsV1": 1},
+        {"manager": "a", "fieldsV1": fields},
+    ]
+    assert owners(update(stored, EDITOR, replicas=2))["editor"] == [".spec.replicas"]
+    with pytest.raises(StatusError, match=r'conflict with "a": \.spec\.replicas'):
+        apply(stored, manifest({"name": "d"}, replicas=2), ALICE)

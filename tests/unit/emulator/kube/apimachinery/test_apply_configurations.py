@@ -101,9 +101,9 @@ def test_mutating_atomic_values_is_rejected(wanted: Obj, places: str) -> None:
             ".metadata.labels.a: expected string, got &value.valueUnstructured{Value:1}",
         ),
         (
-            deployment({"image": "x"}),
-            ".spec.template.spec.containers: element 0: associative list with keys has an element "
-            'that omits key field "name" (and doesn\'t have default value)',
+            {"metadata": {"ownerReferences": ["x"]}},
+            ".metadata.ownerReferences: element 0: associative list with keys may not have non-map "
+            "elements",
         ),
         (
             deployment({"name": "a"}, {"name": "a", "imagex": ""}),

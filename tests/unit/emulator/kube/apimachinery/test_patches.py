@@ -42,12 +42,23 @@ def test_set_element_order_and_delete_as_kubectl_apply_sends_them() -> None:
             "ports": [{"port": 443, "name": "s"}, {"$patch": "delete", "port": 8080}],
         }
     }
-    # An item that only the live list has comes before a new item, as in upstream's merge.
+    # Upstream takes a new item that replaces a deleted one for the last of the live list.
     assert smp(target, patch, "core.v1.Service")["spec"]["ports"] == [
         {"port": 9},
         {"port": 443, "name": "s"},
         {"port": 80, "nodePort": 1},
     ]
+
+
+def test_a_new_container_goes_first() -> None:
+    target = {"spec": {"containers": [{"name": "nginx"}]}}
+    merged = smp(target, {"spec": {"containers": [{"name": "sidecar"}]}}, "core.v1.Pod")
+    assert merged["spec"]["containers"] == [{"name": "sidecar"}, {"name": "nginx"}]
+
+
+def test_a_negative_index_counts_from_the_end() -> None:
+    operations = [{"op": "remove", "path": "/l/-1"}, {"op": "add", "path": "/l/-2", "value": 4}]
+    assert jsonpatches.apply(operations, {"l": [1, 2, 3]}) == {"l": [1, 4, 2]}
 
 
 def test_retain_keys_drops_the_other_members_of_a_union() -> None:
@@ -68,7 +79,7 @@ def test_replace_directives() -> None:
 def test_primitive_lists_merge_and_shrink() -> None:
     target = {"metadata": {"finalizers": ["a", "b"]}}
     patch = {"metadata": {"finalizers": ["c"], "$deleteFromPrimitiveList/finalizers": ["a"]}}
-    assert smp(target, patch, "core.v1.Pod")["metadata"] == {"finalizers": ["b", "c"]}
+    assert smp(target, patch, "core.v1.Pod")["metadata"] == {"finalizers": ["c", "b"]}
 
 
 def test_taints_are_replaced_whole_and_null_deletes() -> None:
