@@ -19,7 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
   test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks \
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
-  soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record request-judge differential conformance upstream clients \
+  soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record request-judge patch-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots terminal-picture animation lesson-picture \
   bench bench-figures bench-page bench-quick \
   compiled pure wheel clean
@@ -346,6 +346,10 @@ fault-judge: setup ## Measure the effect of every fault from outside [SEEDS=0:5]
 soak: SEEDS ?= 0:25
 soak: setup ## Check that the pod networks recover from generated faults [SEEDS=0:25] [NETWORKS=…]
 	$(BIN)/python -m tests.generated.soak --seeds $(SEEDS) --jobs $(CPUS) $(if $(NETWORKS),--networks $(NETWORKS))
+
+patch-judge: SEEDS ?= 0:300
+patch-judge: setup ## Compare generated patches with the real API server [SEEDS=0:300]
+	$(BIN)/python -m tests.generated.patches --seeds $(SEEDS)
 
 # Separately started components under generated faults.  A sequence mostly waits for timers.
 component-judge: SEEDS ?= 0:5

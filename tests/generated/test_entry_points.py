@@ -18,6 +18,7 @@ from tests.generated.dumps.__main__ import Dumps
 from tests.generated.faults.__main__ import Faults
 from tests.generated.harness import parser_of
 from tests.generated.kubelet.__main__ import Kubelet
+from tests.generated.patches.__main__ import Patches
 from tests.generated.routing.__main__ import Routing
 from tests.generated.soak.__main__ import Soak
 from tests.generated.sockets.__main__ import Sockets
@@ -35,6 +36,7 @@ TARGETS: Final = {
     Differential: "differential SCENARIOS=job",
     Dumps: "dump-judge",
     Faults: "fault-judge",
+    Patches: "patch-judge",
     Routing: "routing-judge",
     Soak: "soak NETWORKS=weave",
     Sockets: "socket-judge",
@@ -47,6 +49,7 @@ SMALL_RUNS: Final = {
     Differential: "--seeds 1 --scenarios none",
     Dumps: "--seeds 0 --jobs 2",
     Kubelet: "compare pods deadline-in-init",
+    Patches: "--seeds 0",
     Routing: "--seeds 0:2 --nodes 4 --jobs 2",
     Soak: "--seeds 0 --networks flannel --steps 1 --jobs 2",
     Sockets: "--seeds 0 --time virtual --jobs 2",

@@ -1,0 +1,1 @@
+"""Compares generated patches and field managers with the real kube-apiserver."""
