@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from typing import TYPE_CHECKING, Any
 
@@ -69,9 +70,11 @@ async def apply_client_side(cluster: Cluster, resource: Resource, obj: Any) -> A
     return await cluster._api.client.patch(resource, SYSTEM, name, patch, "strategic")
 
 
-async def apply_server_side(cluster: Cluster, resource: Resource, obj: Any) -> Any:
+async def apply_server_side(
+    cluster: Cluster, resource: Resource, obj: Any, *, force: bool = False
+) -> Any:
     name = obj["metadata"]["name"]
-    return await cluster._api.client.patch(resource, SYSTEM, name, obj, "apply")
+    return await cluster._api.client.patch(resource, SYSTEM, name, obj, "apply", force=force)
 
 
 APPLY = pytest.mark.parametrize("apply", [apply_client_side, apply_server_side])
@@ -173,6 +176,10 @@ async def test_an_applied_manifest_keeps_no_supplied_field(
 async def test_a_partial_manifest_is_an_edit(podwire_cluster: Cluster, apply: Any) -> None:
     cluster, before = podwire_cluster, await container(podwire_cluster)
     partial = manifest(CONFIGMAPS, "calico-config", data={"veth_mtu": "1400"})
+    if apply is apply_server_side:
+        with pytest.raises(ApiError, match=r'"before-first-apply" using v1: \.data\.veth_mtu'):
+            await apply(cluster, CONFIGMAPS, partial)
+        apply = functools.partial(apply, force=True)
     assert (await apply(cluster, CONFIGMAPS, partial))["data"] == DATA
     spec = {"template": {"spec": {"hostNetwork": True, "nodeSelector": {"a": "b"}}}}
     edited = await apply(cluster, DAEMONSETS, manifest(DAEMONSETS, "calico-node", spec=spec))
