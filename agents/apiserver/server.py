@@ -15,7 +15,7 @@ from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
 from podwire.agents.apiserver.handlers.request_counts import Labels, RequestCounts, labels_of
 from podwire.agents.apiserver.protocol.call import Call
 from podwire.agents.apiserver.protocol.disconnects import end_disconnected
-from podwire.agents.apiserver.protocol.negotiate import add_warning, indent, respond
+from podwire.agents.apiserver.protocol.negotiate import add_warnings, indent, respond
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.emulator.base.errors import UsageError
@@ -167,6 +167,8 @@ class ApiServer:
         except Exception as error:
             response = self.failure(self._unexpected(request, error))
         if not response.prepared:
+            if request.warnings:
+                add_warnings(response, request.warnings)
             await indent(request, response, self._rest.objects.workers)
             response.headers.setdefault("Audit-Id", new_uid(self._rng))
         return response
@@ -286,22 +288,9 @@ class ApiServer:
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, route.namespace, route.name, route.subresource)
-        serving = self._counts.measure(labels_of(call, route), self._rest.serve(call, route))
         if resource.deprecation and request.wants_warnings:
-            return await self._with_warning(serving, resource.deprecation)
-        return await serving
-
-    async def _with_warning(
-        self, serving: Awaitable[web.StreamResponse], text: str
-    ) -> web.StreamResponse:
-        """Add a warning to a response or an error; a watch has already sent its headers."""
-        try:
-            response = await serving
-        except StatusError as error:
-            response = self.failure(error)
-        if not response.prepared:
-            add_warning(response, text)
-        return response
+            request.warnings.append(resource.deprecation)
+        return await self._counts.measure(labels_of(call, route), self._rest.serve(call, route))
 
 
 def _recording_user(

@@ -10,8 +10,6 @@ from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.objects import Object, name_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from aiohttp import web
 
     from podwire.agents.apiserver.protocol.call import Call
@@ -20,16 +18,14 @@ if TYPE_CHECKING:
 DEPRECATED: Final = "v1 ComponentStatus is deprecated in v1.19+"
 
 
-def respond_with(
-    objects: Objects, call: Call, found: list[Object], warnings: Sequence[str] = ()
-) -> web.StreamResponse:
+def respond_with(objects: Objects, call: Call, found: list[Object]) -> web.StreamResponse:
     """Return the response to a get or a list of the given objects."""
-    form = call.form(objects.now)
+    form = call.form(objects.now, is_list=not call.name)
     if not call.name:
-        return respond(form.listed(found), media=form.content_type, warnings=warnings)
+        return respond(form.listed(found), media=form.content_type)
     for obj in found:
         if name_of(obj) == call.name:
-            return respond(form.one(obj), media=form.content_type, warnings=warnings)
+            return respond(form.one(obj), media=form.content_type)
     raise errors.not_found(call.resource.plural, call.resource.group, call.name)
 
 
@@ -38,7 +34,8 @@ async def component_statuses(objects: Objects, call: Call) -> web.StreamResponse
     found = [_component(name, "") for name in ("controller-manager", "scheduler")]
     is_reachable = await reaches_etcd(objects.store)
     found.append(_component("etcd-0", "" if is_reachable else "etcd is not responding"))
-    return respond_with(objects, call, found, (DEPRECATED,))
+    call.request.warnings.append(DEPRECATED)
+    return respond_with(objects, call, found)
 
 
 def _component(name: str, error: str) -> Object:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.apiserver.protocol.forms import LIST_KINDS
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.registry.conversion import seen
 from podwire.emulator.kube.apimachinery import status as errors
@@ -33,14 +32,14 @@ async def delete(objects: Objects, call: Call, options: DeleteOptions) -> web.St
     else:
         out = form.one(await seen(resource, obj))
     status = 202 if not is_removed and options.orphan_dependents is False else 200
-    return respond(out, status=status, media=form.content_type, warnings=info.warnings)
+    return respond(out, status=status, media=form.content_type)
 
 
 async def delete_all(
     objects: Objects, call: Call, options: DeleteOptions, page: tuple[Sequence[Entry], Object]
 ) -> web.StreamResponse:
     """Delete the objects of a list, and respond with that list."""
-    form, info = call.form(objects.now, LIST_KINDS), call.request_info(options)
+    form, info = call.form(objects.now, is_list=True), call.request_info(options)
     entries, metadata = page
     await form.prepare(entries)
     for entry in entries:
@@ -51,4 +50,4 @@ async def delete_all(
             if error.code != 404:
                 raise
     body = await form.many(entries, metadata)
-    return respond(body, media=form.content_type, warnings=info.warnings)
+    return respond(body, media=form.content_type)

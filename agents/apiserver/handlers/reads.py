@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.handlers import watch_stream
-from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.agents.apiserver.registry import supplied
 from podwire.agents.apiserver.registry.conversion import seen
@@ -58,18 +57,19 @@ class Reads:
 
     async def collection(self, call: Call, options: ListOptions) -> web.StreamResponse:
         """Serve a list."""
-        form = call.form(self._objects.now, LIST_KINDS)
+        form = call.form(self._objects.now, is_list=True)
         entries, metadata = await self.page(call, options)
         await form.prepare(entries)
         body = await form.many(entries, metadata)
         media, request = form.content_type, call.request
-        warnings = () if entries else ambiguity_warnings(self._objects, call)
+        if not entries:
+            request.warnings += ambiguity_warnings(self._objects, call)
         return await self._objects.workers.run_if_large(
-            len(body), lambda: respond(body, media=media, request=request, warnings=warnings)
+            len(body), lambda: respond(body, media=media, request=request)
         )
 
     async def watch(self, call: Call, options: ListOptions) -> web.StreamResponse:
         """Serve a watch of a collection or of one object."""
-        form = call.form(self._objects.now, OBJECT_KINDS | LIST_KINDS, stream=True)
+        form = call.form(self._objects.now, stream=True)
         watch = watch_stream.Watch.of(options, call.selection(options), form, self._objects.rng)
         return await watch_stream.serve(call.request.connection, self._cache, watch)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.apiserver.handlers import computed, deletions, subresources
 from podwire.agents.apiserver.handlers.metrics import Metrics
 from podwire.agents.apiserver.handlers.reads import Reads
 from podwire.agents.apiserver.handlers.writes import Write
 from podwire.agents.apiserver.protocol import body as bodies
-from podwire.agents.apiserver.protocol.negotiate import accepted, respond
-from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES
+from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, STRATEGIC
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
 from podwire.emulator.kube.apimachinery.kinds.core.componentstatus import KIND as COMPONENTSTATUS
 from podwire.emulator.kube.apimachinery.objects import sub
@@ -45,6 +47,11 @@ _OF_COLLECTIONS: Final = ("list", "watch", "create", "deletecollection")
 _OF_OBJECTS: Final = ("get", "watch", "update", "patch", "delete")
 
 
+class _Deadline(NamedTuple):
+    # How long the client waits.  It is only validated: a write that has begun is completed.
+    timeout: str = ""
+
+
 class Rest:
     """The handlers of all resources that this server serves itself."""
 
@@ -71,32 +78,37 @@ class Rest:
             connect = httpproxy.serve if call.subresource == "proxy" else pods.serve
             return await connect(self._nodes, call, self._admit_connection)
         request, resource = call.request, call.resource
+        timeout = request.decode(_Deadline).timeout
+        if timeout and route.verb != "watch" and parse_duration_s(timeout) is None:
+            text = f"time: invalid duration {quote(timeout)}"
+            raise errors.bad_request(f"invalid timeout specified in the request URL - {text}")
         match route.verb:
             case "get" | "list" if resource is COMPONENTSTATUS:
                 return await computed.component_statuses(self.objects, call)
             case "get" | "list" if resource.strategy.is_measured:
-                return await self._metrics.serve(call, request.decode(ListOptions).validated())
+                return await self._metrics.serve(call, _listing(call))
             case "get":
                 getting = request.decode(GetOptions).validated()
                 return await self._reads.get(call.keeping_name(), getting)
             case "list":
-                return await self._reads.collection(call, request.decode(ListOptions).validated())
+                return await self._reads.collection(call, _listing(call))
             case "watch":
-                watching = request.decode(ListOptions)._replace(watch=True).validated()
-                return await self._reads.watch(call, watching)
+                return await self._reads.watch(call, _listing(call))
             case "create":
                 return await self._create(call, request.decode(CreateOptions).validated())
             case "update":
                 return await self._write(call, request.decode(UpdateOptions).validated()).update()
             case "patch":
-                if (media := bodies.media_type(request)) not in PATCH_TYPES:
-                    raise errors.unsupported_media_type(media, PATCH_TYPES)
+                media = _patch_type(call)
                 patching = request.decode(PatchOptions).validated_for(is_apply=media == APPLY)
                 return await self._write(call, patching).patch(media, patching)
             case "delete":
                 options = await bodies.delete_options(request)
                 return await deletions.delete(self.objects, call.keeping_name(), options)
-        listing = request.decode(ListOptions).validated()
+        listing = _listing(call)
+        if listing.revision and not listing.resource_version_match:
+            # Upstream lists in pages here, so that is the only version that it deletes.
+            listing = listing._replace(resource_version_match="Exact")
         options = await bodies.delete_options(request)
         page = await self._reads.page(call, listing)
         return await deletions.delete_all(self.objects, call, options, page)
@@ -115,8 +127,8 @@ class Rest:
     async def _review(
         self, call: Call, options: CreateOptions, review: Callable[[Object, UserInfo], Object]
     ) -> web.StreamResponse:
-        media = accepted(call.accept).media  # a review is no object that a table could show
-        obj, warnings = await bodies.read(call, options, self.objects.workers)
+        media = call.form(self.objects.now).content_type
+        obj = await bodies.read(call, options, self.objects.workers)
         metadata = sub(obj, "metadata")
         metadata["creationTimestamp"] = None
         if call.namespace:
@@ -125,7 +137,7 @@ class Rest:
                 raise errors.other_namespace()
         call.resource.strategy.set_defaults(obj)
         obj["status"] = review(obj, call.user)
-        return respond(obj, status=201, media=media, warnings=warnings)
+        return respond(obj, status=201, media=media)
 
     async def _admit_connection(self, call: Call, members: Object) -> Object:
         """Admit the options of a connection to a pod, Service or node; return them as mutated."""
@@ -133,6 +145,22 @@ class Rest:
             return members
         options = {"kind": call.part.kind, "apiVersion": "v1", **members}
         return await admission.admit_subresource(call, call.request_info(None), "CONNECT", options)
+
+
+def _listing(call: Call) -> ListOptions:
+    options = call.request.decode(ListOptions)
+    call.selection(options)  # its errors come first
+    return options.validated()
+
+
+def _patch_type(call: Call) -> str:
+    """Return the media type of a patch; raises StatusError 415."""
+    media, resource = bodies.media_type(call.request), call.resource
+    has_strategy = bool(resource.schema) or resource.strategy.accepts_strategic_patches
+    served = [each for each in PATCH_TYPES if has_strategy or each != STRATEGIC]
+    if media not in served:
+        raise errors.unsupported_media_type(media, served)
+    return media
 
 
 def _check_route(call: Call, route: Route) -> None:

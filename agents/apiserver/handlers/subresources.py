@@ -31,7 +31,7 @@ async def post(
 ) -> web.StreamResponse:
     """Serve a POST to one of these subresources, or to ``bindings``."""
     media, info = call.form(objects.now).content_type, call.request_info(options)
-    obj, warnings = await bodies.read(call, options, objects.workers)
+    obj = await bodies.read(call, options, objects.workers)
     name = call.name or name_of(obj)
     if call.subresource == "token":  # whose validation rejects another name
         name = sub(obj, "metadata")["name"] = name_of(obj) or name
@@ -46,7 +46,7 @@ async def post(
         await _evict(objects, call, info, obj)
     else:
         await _bind(objects, call, info, obj)
-    return respond(out, status=201, media=media, warnings=[*warnings, *info.warnings])
+    return respond(out, status=201, media=media)
 
 
 async def _bind(objects: Objects, call: Call, info: RequestInfo, wanted: Object) -> None:

@@ -12,7 +12,7 @@ from podwire.agents.apiserver.definitions import with_types
 from podwire.agents.apiserver.handlers.event_batches import create_events
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import YAML, respond
-from podwire.agents.apiserver.protocol.patching import APPLY, apply_patch
+from podwire.agents.apiserver.protocol.patching import APPLY, STRATEGIC, apply_patch
 from podwire.agents.apiserver.registry import supplied
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.fielderrors import Text, dotted, invalid
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.protocol.call import Call, RequestInfo
+    from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -52,8 +52,6 @@ class Write:
         self._objects, self._gate, self._not_emulated = objects, gate, not_emulated
         self._call, self._options = call, options
         self._form = call.form(objects.now)
-        # About the body's fields.
-        self._warnings: list[str] = []
 
     async def create(self) -> web.StreamResponse:
         """Serve a POST to a collection."""
@@ -66,10 +64,11 @@ class Write:
         call, resource = self._call, self._call.resource
         obj = await self._read()
         check_identity(resource, obj, call.namespace, call.name)
+        uid = dig(obj, "metadata", "uid") or None
         if await self._is_missing():
-            check_preconditions(resource, call.name, {}, uid=dig(obj, "metadata", "uid") or None)
             if call.subresource or not resource.strategy.allow_create_on_update:
                 raise errors.not_found(resource.plural, resource.group, call.name)
+            check_preconditions(resource, call.name, {}, uid=uid)
             self._gate.require_create(call)
             obj["metadata"].pop("resourceVersion", None)
             return await self._create(obj)
@@ -78,7 +77,13 @@ class Write:
             text = "must be specified for an update"
             missing = invalid("metadata.resourceVersion", Text("0x0"), text)
             raise errors.invalid(resource.plural, resource.group, call.name, [missing])
-        return await self._modify(lambda _: copy_json(obj), call.body_bytes)
+
+        def change(old: Object) -> Object:
+            check_preconditions(resource, call.name, old["metadata"], uid=uid)
+            new: Object = copy_json(obj)
+            return new
+
+        return await self._modify(change, call.body_bytes)
 
     async def patch(self, media: str, options: PatchOptions) -> web.StreamResponse:
         """Serve a PATCH of any type."""
@@ -91,8 +96,7 @@ class Write:
 
         def change(stored: Object) -> Object:
             old = show(stored) if show else stored
-            new, self._warnings = self._decoded(apply_patch(media, data, old, kind), old)
-            return new
+            return self._decoded(apply_patch(media, data, old, kind), old, media)
 
         return await self._modify(change, len(data))
 
@@ -128,7 +132,7 @@ class Write:
         call = self._call
         checked = bodies.decode(data, YAML, call.body_type)
         manifest: Object = copy_json(checked)
-        self._warnings = self._checked(checked)
+        self._check(checked)
         sub(manifest, "metadata").setdefault("name", call.name)
         check_identity(call.resource, manifest, call.namespace, call.name)
         if (part := call.part) and part.show and part.store:
@@ -148,7 +152,7 @@ class Write:
 
         def decode() -> Object | None:
             if manifest := supplied.applied_manifest(patch, self._call.kubectl_command):
-                self._warnings = self._checked(manifest)
+                self._check(manifest)
             return manifest
 
         manifest = await self._objects.workers.run_if_large(len(patch), decode)
@@ -171,26 +175,29 @@ class Write:
         return self._objects.peek(call.resource, call.namespace, call.name) is None
 
     async def _read(self) -> Object:
-        call, workers = self._call, self._objects.workers
-        obj, self._warnings = await bodies.read(call, self._options, workers, self._unknown)
-        return obj
+        return await bodies.read(self._call, self._options, self._objects.workers, self._unknown)
 
-    def _checked(self, obj: Any) -> list[str]:
-        mode = self._options.field_validation
-        return bodies.check_object(obj, self._call.body_type, mode, self._unknown)
+    def _check(self, obj: Any) -> None:
+        call, mode = self._call, self._options.field_validation
+        call.request.warnings += bodies.check_object(obj, call.body_type, mode, self._unknown)
 
-    def _decoded(self, new: Object, old: Object) -> tuple[Object, list[str]]:
-        """Return a patched object as its type decodes it, and the warnings."""
+    def _decoded(self, new: Object, old: Object, media: str) -> Object:
+        """Return a patched object as its type decodes it."""
         call, kind = self._call, self._call.body_type
         # What the patch leaves as it is was checked when it was written.
         same = {key: value for key, value in new.items() if kind.schema and value is old.get(key)}
         # Programs name the uid that they mean.
         if kind.schema and dump_json(new.get("metadata")) == dump_json(old["metadata"]):
             same["metadata"] = old["metadata"]
+        if media == STRATEGIC:  # whose result is of the patched type, whatever it claims
+            same |= {"kind": kind.kind, "apiVersion": kind.group_version}
         patched = {key: apart(value, old.get(key)) for key, value in new.items() if key not in same}
-        warnings = self._checked(patched)
+        try:
+            self._check(patched)
+        except errors.StatusError as error:
+            raise errors.invalid("", "", "", [invalid("patch", "", error.message)]) from None
         check_identity(call.resource, new := same | patched, call.namespace, call.name)
-        return new, warnings
+        return new
 
     def _unknown(self, obj: Object) -> tuple[str, ...]:
         kind = self._call.body_type
@@ -205,7 +212,7 @@ class Write:
         out = await self._objects.create(
             call.resource, obj, call.namespace, info, size=call.body_bytes, is_managed=is_managed
         )
-        return await self._respond(out, info, status, is_new=True)
+        return await self._respond(out, status, is_new=True)
 
     async def _create_applied(
         self, obj: Object, *, replaces: bool, is_managed: bool
@@ -229,13 +236,11 @@ class Write:
             *(call.resource, call.namespace, call.name, change, info),
             subresource=call.subresource, size=size, pure=True, is_managed=is_managed,
         )  # fmt: skip
-        return await self._respond(out, info, 200, is_new=False)
+        return await self._respond(out, 200, is_new=False)
 
-    async def _respond(
-        self, out: Object, info: RequestInfo, status: int, *, is_new: bool
-    ) -> web.StreamResponse:
+    async def _respond(self, out: Object, status: int, *, is_new: bool) -> web.StreamResponse:
         call, form = self._call, self._form
-        warnings = [*self._warnings, *info.warnings, *self._advice(out, is_new=is_new)]
+        call.request.warnings += self._advice(out, is_new=is_new)
         if (part := call.part) and part.show:
             out, stored = part.show(out), None
         else:
@@ -244,7 +249,7 @@ class Write:
         media = form.content_type
         return await self._objects.workers.run_if_large(
             call.body_bytes,
-            lambda: respond(stored or form.one(out), status=status, media=media, warnings=warnings),
+            lambda: respond(stored or form.one(out), status=status, media=media),
         )
 
     def _advice(self, obj: Object, *, is_new: bool) -> tuple[str, ...]:

@@ -82,13 +82,14 @@ def _nothing(_: Object) -> Sequence[str]:
 
 async def read(
     call: Call, options: WriteOptions, workers: WorkerPool, unknown: Unknown = _nothing
-) -> tuple[Object, list[str]]:
-    """Return the object in a request's body, and the warnings about its fields."""
+) -> Object:
+    """Return the object in a request's body; warnings about its fields go to the request."""
     kind, media, data = call.body_type, media_type(call.request), await call.request.read()
 
-    def work() -> tuple[Object, list[str]]:
-        obj = decode(data, media, kind)
-        return obj, check_object(obj, kind, options.field_validation, unknown)
+    def work() -> Object:
+        obj: Object = decode(data, media, kind)
+        call.request.warnings += check_object(obj, kind, options.field_validation, unknown)
+        return obj
 
     return await workers.run_if_large(len(data), work)
 

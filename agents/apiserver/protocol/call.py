@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
 from podwire.agents.apiserver.journal.core.actors import is_users_write
-from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
+from podwire.agents.apiserver.protocol.forms import ALL_KINDS, METADATA_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.storage.selection import Selection
 from podwire.emulator.kube.apimachinery.options import MAX_MANAGER_BYTES, ListOptions, WriteOptions
+from podwire.emulator.kube.apimachinery.resources import CREATE_ONLY
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,14 +85,23 @@ class Call(NamedTuple):
         return self.request.headers.get("Accept", "")
 
     def form(
-        self,
-        now: Callable[[], float],
-        kinds: frozenset[tuple[str, str, str]] = OBJECT_KINDS,
-        *,
-        stream: bool = False,
+        self, now: Callable[[], float], *, is_list: bool = False, stream: bool = False
     ) -> Form:
         """Return the representation of the response; raises StatusError 400 or 406."""
-        wanted = accepted(self.accept, kinds=kinds, stream=stream)
+        has_table = (
+            self.subresource in ("", "status", "scale") and self.resource.verbs != CREATE_ONLY
+        )
+        wanted = accepted(
+            self.accept, kinds=ALL_KINDS if has_table else METADATA_KINDS, stream=stream
+        )
+        if (
+            not stream
+            and wanted.kind.startswith("Partial")
+            and wanted.kind.endswith("List") != is_list
+        ):
+            what = "a list" if is_list else "not a list"
+            text = f"you requested {wanted.kind}, but the requested object is {what}"
+            raise StatusError(406, "NotAcceptable", text)
         include = (
             self.request.decode(_TableOptions).include_object if wanted.kind == "Table" else ""
         )
@@ -109,7 +120,9 @@ class Call(NamedTuple):
 
     def request_info(self, options: Options | None) -> RequestInfo:
         """Return what the write pipeline and admission know about this request."""
-        return RequestInfo(self.user, [], options, self.subresource, self.actor, self.user_agent)
+        return RequestInfo(
+            self.user, self.request.warnings, options, self.subresource, self.actor, self.user_agent
+        )
 
     @property
     def actor(self) -> str:

@@ -20,16 +20,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 META: Final = "meta.k8s.io"
-OBJECT_KINDS: Final = frozenset(
+METADATA_KINDS: Final = frozenset(
     (kind, META, version)
-    for kind in ("Table", "PartialObjectMetadata")
+    for kind in ("PartialObjectMetadata", "PartialObjectMetadataList")
     for version in ("v1", "v1beta1")
 )
-LIST_KINDS: Final = frozenset(
-    (kind, META, version)
-    for kind in ("Table", "PartialObjectMetadataList")
-    for version in ("v1", "v1beta1")
-)
+ALL_KINDS: Final = METADATA_KINDS | {("Table", META, "v1"), ("Table", META, "v1beta1")}
 
 
 class Form:
@@ -55,7 +51,6 @@ class Form:
         if include not in ("Metadata", "Object", "None"):
             raise bad_request(f'unrecognized includeObject value: "{include}"')
         self._options = TableOptions(include, True, accepted.version or "v1")
-        self._first = True
         # None if a client gets the fields as they are stored.
         self._convert = None if resource.from_storage is None else self.convert
 
@@ -76,18 +71,27 @@ class Form:
     def one(self, obj: Object) -> Any:
         """A single object (already in the client's version) in this form."""
         if self.accepted.kind == "Table":
-            meta = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-            return table(self.resource.printer, [obj], self._now(), meta, self._options)
-        if self.accepted.kind == "PartialObjectMetadata":
+            return self._table([obj], obj["metadata"].get("resourceVersion"))
+        if self.accepted.kind:
             return partial_metadata(obj, self.accepted.version)
         return obj
 
     def listed(self, objects: list[Object]) -> Object:
         """A list of objects that are not stored, in this form."""
         if self.accepted.kind == "Table":
-            return table(self.resource.printer, objects, self._now(), {}, self._options)
+            return self._table(objects, None)
+        if version := self.accepted.version:
+            shown = [partial_metadata(obj, version) for obj in objects]
+            head = {"kind": self.accepted.kind, "apiVersion": f"{META}/{version}"}
+            return {**head, "metadata": {}, "items": shown}
         kind = f"{self.resource.kind}List"
         return {"kind": kind, "apiVersion": self._gv, "metadata": {}, "items": objects}
+
+    def _table(self, objects: list[Object], version: str | None) -> Object:
+        """Return a Table; of those in one watch, only the first has the column headers."""
+        options, self._options = self._options, self._options._replace(headers=False)
+        metadata = {"resourceVersion": version} if version else {}
+        return table(self.resource.printer, objects, self._now(), metadata, options)
 
     def stored(self, entry: Entry) -> bytes | None:
         """A single object as it is stored; None if this form is another."""
@@ -115,15 +119,17 @@ class Form:
                 return dump_json([partial_metadata(obj, version) for obj in objects])[1:-1]
 
         else:
+            # The items of a built-in kind leave out their kind and version.
+            head = b"{" if self.resource.schema else self._head
             empty = {
                 "kind": f"{self.resource.kind}List",
                 "apiVersion": self._gv,
-                "metadata": metadata,
+                "metadata": metadata if self.resource.schema else {"continue": "", **metadata},
                 "items": [],
             }
 
             def encode(part: Sequence[Entry]) -> bytes:
-                return b",".join(b"{%b}" % entry.body(self._gv, self._convert) for entry in part)
+                return b",".join(b"%b%b}" % (head, e.body(self._gv, self._convert)) for e in part)
 
         items = [encode(part) async for part in in_parts(entries)]
         return dump_json(empty).removesuffix(b"]}") + b",".join(items) + b"]}\n"
@@ -142,16 +148,7 @@ class Form:
         return b'{"type":"ADDED","object":%b%b}}\n' % (self._head, body)
 
     def _special(self, kind: str, obj: Object) -> bytes:
-        return dump_json({"type": kind, "object": self._special_object(obj)}) + b"\n"
-
-    def _special_object(self, obj: Object) -> Object:
-        version = self.accepted.version
-        if self.accepted.kind != "Table":
-            return partial_metadata(obj, version)
-        options = self._options._replace(headers=self._first)
-        self._first = False
-        meta = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-        return table(self.resource.printer, [obj], self._now(), meta, options)
+        return dump_json({"type": kind, "object": self.one(obj)}) + b"\n"
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
         """A BOOKMARK line."""
@@ -164,12 +161,7 @@ class Form:
             "metadata": meta,
         }
         if self.accepted.kind == "Table":
-            options = self._options._replace(headers=self._first)
-            self._first = False
-            obj = table(
-                self.resource.printer, [], self._now(), {"resourceVersion": str(revision)},
-                options,
-            )  # fmt: skip
+            obj = self._table([], str(revision))
             if annotations:
                 obj["rows"] = [{"cells": [], "object": {
                     "kind": "PartialObjectMetadata", "apiVersion": f"{META}/v1", "metadata": meta,

@@ -33,7 +33,7 @@ _INTERACTIVE_AGENTS: Final = ("curl", "Wget")
 # Indented JSON is written by a slow encoder: in a thread, and not for long lists.
 _QUICK_BYTES: Final = 32 * 1024
 _MAX_INDENTED_BYTES: Final = 1024 * 1024
-_ANY = ("*/*", "application/*", "")
+_ANY = ("*/*", "")
 
 
 class Accepted(NamedTuple):
@@ -68,8 +68,6 @@ def accepted(
     for media, parameters in _clauses(accept):
         if media in _ANY:
             media = JSON
-        if media == JSON and parameters.get("stream") == "watch":
-            media = JSON
         if media not in PRODUCED or (stream and media != JSON):
             continue
         kind = parameters.get("as", "")
@@ -84,10 +82,12 @@ def accepted(
     return Accepted(JSON)
 
 
-def add_warning(response: web.StreamResponse, text: str) -> None:
-    """Add a Warning header, which kubectl prints."""
-    quoted = text.replace("\\", "\\\\").replace('"', '\\"')
-    response.headers.add("Warning", f'299 - "{quoted}"')
+def add_warnings(response: web.StreamResponse, warnings: Iterable[str]) -> None:
+    """Add Warning headers, which kubectl prints."""
+    for text in _limited(dict.fromkeys(warnings)):
+        quoted = text.replace("\\", "\\\\").replace('"', '\\"')
+        printable = "".join(char if char.isprintable() else " " for char in quoted)
+        response.headers.add("Warning", f'299 - "{printable}"')
 
 
 def respond(
@@ -97,20 +97,17 @@ def respond(
     media: str = JSON,
     request: Request | None = None,
     headers: Mapping[str, str] | None = None,
-    warnings: Iterable[str] = (),
 ) -> web.Response:
     """An object (or ready bytes) in JSON or YAML, compressed if large and asked for."""
     if media == YAML:
         from podwire.emulator.kube.manifests.writer.documents import API_RESPONSE, write_yaml
 
-        data = json.loads(body) if isinstance(body, bytes) else body
+        data = json.loads(body if isinstance(body, bytes) else dump_json(body))
         raw = write_yaml(data, API_RESPONSE).encode()
     else:
         raw = body if isinstance(body, bytes) else dump_json(body) + b"\n"
     fields = {"Cache-Control": "no-cache, private", **(headers or {}), "Content-Type": media}
     response = web.Response(body=raw, status=status, headers=fields)
-    for text in _limited(dict.fromkeys(warnings)):
-        add_warning(response, text)
     if (
         request is not None
         and len(raw) > GZIP_ABOVE_BYTES

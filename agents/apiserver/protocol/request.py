@@ -41,6 +41,8 @@ class Request:
     wants_warnings: bool = False
     _body: bytes = b""
     _http: web.BaseRequest | None = None
+    # For the response, also if that is an error.
+    warnings: list[str] = field(default_factory=list)
     # None if the path names no resource.
     route: Route | None = field(init=False)
 

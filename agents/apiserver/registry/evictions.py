@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 # Attempts while others change the pod or its budget, and the pause after one (EvictionsRetry).
 TRIES: Final = 20
 PAUSE_S: Final = 0.5
+_REASON: Final = "EvictionByEvictionAPI"
 
 
 async def evict(
@@ -96,7 +97,7 @@ async def _delete(
     meta = pod["metadata"]
     if unchanged and options.resource_version is None:
         options = options.of_version(meta["resourceVersion"])
-    if not (options.dry_run or _has_ended(pod)):
+    if not options.dry_run:
 
         def mark(current: Object) -> Object:
             _check(current, options)
@@ -111,13 +112,16 @@ async def _delete(
 
 
 def _marked(pod: Object, now: float) -> Object:
-    kept = [c for c in items(pod, "status", "conditions") if c.get("type") != "DisruptionTarget"]
+    conditions = items(pod, "status", "conditions")
+    kept = [c for c in conditions if c.get("type") != "DisruptionTarget"]
+    if any(c.get("reason") == _REASON and c.get("status") == "True" for c in conditions):
+        return pod
     condition = {
         "type": "DisruptionTarget",
         "status": "True",
         "lastProbeTime": None,
         "lastTransitionTime": rfc3339(now),
-        "reason": "EvictionByEvictionAPI",
+        "reason": _REASON,
         "message": "Eviction API: evicting",
     }
     sub(pod, "status")["conditions"] = [*kept, condition]

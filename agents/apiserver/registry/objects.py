@@ -22,13 +22,11 @@ from podwire.agents.apiserver.registry.writer import Writer
 from podwire.agents.apiserver.storage.lister import Lister
 from podwire.agents.apiserver.storage.worker_pool import WorkerPool
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.deletion import finished, plan_delete, with_grace_period
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
 from podwire.emulator.kube.apimachinery.lifecycle import (
-    Deletion,
     InvalidObjectError,
     check_namespace,
-    finished,
-    plan_delete,
     prepare_create,
     prepare_update,
 )
@@ -375,7 +373,8 @@ class Objects(Lister):
                 "DELETE", resource, "", namespace, name, None, shown, request_info
             )
             await control.mutate(request)
-            await control.validate(request)
+            effective = request_info._replace(options=with_grace_period(resource, shown, options))
+            await control.validate(request._replace(request_info=effective))
         for _ in range(PATCH_RETRIES):
             old = await self.current(resource, namespace, name)
             if request_info is not None and (run := run_of(request_info.user.groups)):
@@ -383,22 +382,18 @@ class Objects(Lister):
                     *(run, resource.plural, as_stored(resource, old), self._in_namespace),
                     orphans=options.policy == "Orphan",
                 )
-            plan = plan_delete(resource, old, options, self.now())
-            if plan.remove and not options.dry_run:
-                terminating = await self.hooks.of(resource).before_remove(old)
-                if terminating is not None:
-                    plan = Deletion(False, terminating)
-            if plan.remove:
-                if options.dry_run:
-                    return old, True
-                if await self.writer.remove(resource, namespace, old):
-                    self.recorder.deleted(request_info, resource, old)
-                    return old, True
-                continue
-            if plan.obj is None or options.dry_run:
-                return plan.obj or old, False
-            out = await self.writer.replace(resource.original, namespace, plan.obj, old)
+            remove, new = plan_delete(resource, old, options, self.now())
+            if options.dry_run or (new is old and not remove):
+                return new, remove
+            if remove and (terminating := await self.hooks.of(resource).before_remove(old)):
+                remove, new = False, terminating
+            if not remove:
+                out = await self.writer.replace(resource.original, namespace, new, old)
+            elif revision := await self.writer.remove(resource, namespace, old):
+                out = new | {"metadata": new["metadata"] | {"resourceVersion": str(revision)}}
+            else:
+                out = None
             if out is not None:
                 self.recorder.deleted(request_info, resource, old)
-                return out, False
+                return out, remove
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)

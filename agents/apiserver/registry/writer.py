@@ -125,16 +125,16 @@ class Writer:
             self._cache.wrote(written.revision)
         return written.done
 
-    async def remove(self, resource: ResourceType, namespace: str, old: Object) -> bool:
-        """Remove ``old``; return False if it is out of date."""
+    async def remove(self, resource: ResourceType, namespace: str, old: Object) -> int:
+        """Remove ``old`` and return the revision of that; 0 if it is out of date."""
         name, revision = name_of(old), int(old["metadata"]["resourceVersion"])
         written = await self._store.remove(_key(resource, namespace, name), revision)
         if not written.done:
             self._catch_up(resource, name, written.current)
-            return False
+            return 0
         self._cache.wrote(written.revision)
         await self._hooks.of(resource).after_remove(old)
-        return True
+        return written.revision
 
     def written(self, resource: ResourceType, obj: Object) -> Entry | None:
         """Return the cache entry of an object that was just written, if the cache kept it."""

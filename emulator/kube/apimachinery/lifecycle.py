@@ -1,12 +1,12 @@
-"""Prepares objects for storage on create, update and delete.
+"""Prepares objects for storage on create and update.
 
-The equivalent of apiserver's registry/rest (create.go, update.go, delete.go); what differs by kind
+The equivalent of apiserver's registry/rest (create.go, update.go); what differs by kind
 is the strategy's (``resources.Strategy``).
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
@@ -18,20 +18,18 @@ from podwire.emulator.kube.apimachinery.objects import (
     copy_without_nulls,
     dig,
     drop_nulls,
-    items,
     name_of,
     namespace_of,
     omit_empty_metadata,
     sub,
 )
-from podwire.emulator.kube.apimachinery.times import parse_rfc3339, rfc3339
+from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.options import DeleteOptions
     from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 _SERVER_OWNED = ("selfLink", "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds")
@@ -45,8 +43,6 @@ _KEPT_IN_UPDATES = (
     "resourceVersion",
 )
 _OF_DELETIONS = ("deletionTimestamp", "deletionGracePeriodSeconds")
-FOREGROUND = "foregroundDeletion"
-ORPHAN = "orphan"
 
 
 class InvalidObjectError(errors.StatusError):
@@ -187,11 +183,17 @@ def prepare_update(
     """
     strategy, had = resource.strategy, old["metadata"]
     part = resource.subresource(subresource) if subresource else None
-    _check_version(resource, new, old)
+    uid = dig(new, "metadata", "uid") or None
     if part is not None and part.store is not None and new.get("kind") == part.kind:
+        check_preconditions(resource, name_of(old), had, uid=uid)
+        _check_version(resource, new, old)
         new, is_given = part.store(new, old), False
         if part.show is None:
             return new
+    _check_version(resource, new, old)
+    if uid not in (None, had.get("uid")):
+        found = [fe.invalid("metadata.uid", uid, fe.IMMUTABLE)]
+        raise errors.invalid(resource.kind, resource.group, name_of(old), found)
     if subresource == "status":
         # The rest stays as it is.
         new = {member: new[member] for member in ("metadata", "status") if member in new}
@@ -203,7 +205,7 @@ def prepare_update(
         out = part.store(out, old)
     else:
         out = _store_status(resource, out, old)
-    found: list[FieldError] = []
+    found = []
     if (meta := out["metadata"]) != had:
         found = _check_metadata(resource, out) + _new_finalizers(meta, had)
         changed = (key for key in _OF_DELETIONS if meta.get(key) != had.get(key))
@@ -294,11 +296,10 @@ def check_preconditions(
 
 
 def _check_version(resource: ResourceType, new: Object, old: Object) -> None:
-    """Raise StatusError 409 if an update was made for another object or version than ``old``."""
-    meta, had, name = new.get("metadata") or {}, old["metadata"], name_of(old)
-    check_preconditions(resource, name, had, uid=meta.get("uid") or None)
-    if meta.get("resourceVersion") not in (None, "", "0", had.get("resourceVersion")):
-        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
+    """Raise StatusError 409 if an update was made for another version than ``old``."""
+    version = dig(new, "metadata", "resourceVersion")
+    if version not in (None, "", "0", old["metadata"].get("resourceVersion")):
+        raise errors.conflict(resource.plural, resource.group, name_of(old), errors.MODIFIED)
 
 
 def _new_finalizers(meta: Object, had: Object) -> list[FieldError]:
@@ -352,71 +353,3 @@ def _store_status(resource: ResourceType, new: Object, old: Object) -> Object:
         resource.strategy.prepare_for_update(out, old)
         resource.strategy.set_defaults(out)
     return out
-
-
-class Deletion(NamedTuple):
-    """What to do: remove now, or store ``obj`` (None: nothing changed) and wait."""
-
-    remove: bool
-    obj: Object | None
-
-
-def plan_delete(
-    resource: ResourceType, old: Object, options: DeleteOptions, now: float
-) -> Deletion:
-    """Decide what a DELETE does to an object.  Raises StatusError 409 for failed preconditions."""
-    meta, strategy = old["metadata"], resource.strategy
-    check_preconditions(
-        resource, name_of(old), meta, uid=options.uid, resource_version=options.resource_version
-    )
-    before, asked = meta.get("deletionGracePeriodSeconds"), options.grace_period_seconds
-    if asked is not None and asked < 0:
-        asked = 1
-    grace = strategy.grace_period_s(old, asked)
-    if before and grace >= before:  # while a grace period runs, a request can only shorten it
-        return Deletion(False, None)
-    finalizers = [f for f in meta.get("finalizers") or [] if f not in (FOREGROUND, ORPHAN)]
-    kept = [f for f in meta.get("finalizers") or [] if f in (FOREGROUND, ORPHAN)]
-    if options.policy == "Foreground":
-        kept = [FOREGROUND]
-    elif options.policy == "Orphan":
-        kept = [ORPHAN]
-    elif options.policy == "Background":
-        kept = []
-    elif strategy.orphans_by_default and not kept and not meta.get("deletionTimestamp"):
-        kept = [ORPHAN]
-    finalizers += kept
-    if not finalizers and grace == 0 and not _spec_finalizers(resource, old):
-        return Deletion(True, None)
-    out: Object = copy_json(old)
-    new = out["metadata"]
-    if finalizers:
-        new["finalizers"] = finalizers
-    else:
-        new.pop("finalizers", None)
-    if not meta.get("deletionTimestamp"):
-        new["deletionTimestamp"] = rfc3339(now + grace)
-        new["deletionGracePeriodSeconds"] = grace
-        if "generation" in new:
-            new["generation"] += 1
-    elif before and grace < before:
-        # The shorter period counts from the first request.
-        ends_at = (parse_rfc3339(meta["deletionTimestamp"]) or now) - before + grace
-        new["deletionTimestamp"] = rfc3339(max(ends_at, now))
-        new["deletionGracePeriodSeconds"] = grace if ends_at >= now else min(grace, 1)
-    strategy.prepare_for_delete(out)
-    return Deletion(False, None if out == old else out)
-
-
-def finished(resource: ResourceType, obj: Object) -> bool:
-    """Whether a terminating object can be removed: no finalizer or grace period is left."""
-    meta = obj["metadata"]
-    if not meta.get("deletionTimestamp") or meta.get("finalizers"):
-        return False
-    if _spec_finalizers(resource, obj):
-        return False
-    return meta.get("deletionGracePeriodSeconds") in (0, None)
-
-
-def _spec_finalizers(resource: ResourceType, obj: Object) -> list[Any]:
-    return items(obj, "spec", "finalizers") if resource.strategy.has_spec_finalizers else []

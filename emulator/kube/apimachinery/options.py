@@ -100,6 +100,10 @@ class ListOptions(NamedTuple):
 
     def _watch_problems(self) -> Iterator[FieldError]:
         match = self.resource_version_match
+        if not match and self.send_initial_events is None and self.resource_version in ("", "0"):
+            # These are the defaults of a watch that begins with the existing objects.
+            defaults = self._replace(resource_version_match=_NOT_OLDER, send_initial_events=True)
+            yield from defaults._watch_problems()
         if self.send_initial_events is not None and match != _NOT_OLDER:
             text = f"sendInitialEvents requires setting {_MATCH} to {_NOT_OLDER}"
             yield fe.forbidden(_MATCH, text)

@@ -136,10 +136,6 @@ def _no_fields(_: Object) -> dict[str, Any]:
     return {}
 
 
-def _no_grace(_: Object, __: int | None) -> int:
-    return 0
-
-
 class OtherVersion(NamedTuple):
     """A version in which the same objects are served, too."""
 
@@ -219,8 +215,8 @@ class Strategy(NamedTuple):
     orphan_warning: str = ""
     # Names that cannot be deleted.
     immortal: tuple[str, ...] = ()
-    # (object, the seconds asked for): how long a deleted object has to end.
-    grace_period_s: Callable[[Object, int | None], int] = _no_grace
+    # (object, the seconds asked for): how long a deleted object has to end; None for no time.
+    grace_period_s: Callable[[Object, int | None], int] | None = None
     # Changes an object whose deletion has to wait.
     prepare_for_delete: Callable[[Object], None] = _nothing
     # Whether ``spec.finalizers``, emptied by the finalize subresource, hold up a deletion as well.

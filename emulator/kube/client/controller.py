@@ -71,6 +71,6 @@ class Controller:
 
     def _report(self, key: str, error: Exception) -> None:
         requeues = self.queue.num_requeues(key)
-        usual = isinstance(error, ApiError) and error.status in (404, 409)
+        usual = isinstance(error, ApiError) and (error.status in (404, 409) or error.is_conflict)
         level = logging.DEBUG if usual and requeues < QUIET_FAILURES else logging.WARNING
         self._log.log(level, "%s: %s: %s (try %d)", self.name, key, error, requeues + 1)

@@ -56,7 +56,11 @@ class ApiError(PeerError):
 
     @property
     def is_conflict(self) -> bool:
-        """The object has changed since it was read: read it again and retry."""
+        """The object has changed since it was read, or was replaced: read it again and retry."""
+        if self.status == 422:  # a patch names the uid of the object that it means
+            return any(
+                each.get("field") == "metadata.uid" for each in self.details.get("causes") or ()
+            )
         return self.status == 409 and self.reason != "AlreadyExists"
 
     @property

@@ -14,7 +14,7 @@ from aiohttp import web
 from podwire.agents.apiserver.config import MAX_WATCH_BACKLOG
 from podwire.agents.apiserver.handlers import watch_stream
 from podwire.agents.apiserver.handlers.watch_stream import Watch, Watcher
-from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
+from podwire.agents.apiserver.protocol.forms import ALL_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.registry.objects import Objects
 from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
@@ -236,7 +236,7 @@ async def test_a_client_that_leaves_is_soon_forgotten(
     bucket = setup.cache.bucket(MAPS.directory)
 
     async def watch(request: web.Request) -> web.StreamResponse:
-        form = Form(MAPS, accepted("application/json", kinds=OBJECT_KINDS), lambda: 1.7e9)
+        form = Form(MAPS, accepted("application/json", kinds=ALL_KINDS), lambda: 1.7e9)
         watch = Watch(ListOptions(), EVERY_MAP, form, 1800)
         return await watch_stream.serve(request, setup.cache, watch)
 

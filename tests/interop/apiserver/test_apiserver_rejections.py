@@ -210,7 +210,8 @@ async def test_unusual_json_is_handled_with_clear_messages(session: aiohttp.Clie
     for depth in (600, 1010, 5000):
         deep = b'{"data":' * depth + b"1" + b"}" * depth
         code, told = await ask(session, "PATCH", f"{maps}/m", data=deep, headers=MERGE)
-        assert (code, told["reason"]) == (400, "BadRequest"), told
+        # The result is invalid, unless the patch is too deep for this Python to apply.
+        assert (code, told["reason"]) in ((422, "Invalid"), (400, "BadRequest")), told
     for number in (b"NaN", b"1e999"):
         code, told = await ask(
             session, "PATCH", f"{maps}/m", data=b'{"data":{"a":%b}}' % number, headers=MERGE

@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.apiserver.protocol.body import decode
-from podwire.agents.apiserver.protocol.negotiate import MAX_WARNINGS_CHARS, YAML, respond
+from podwire.agents.apiserver.protocol.negotiate import (
+    MAX_WARNINGS_CHARS,
+    YAML,
+    add_warnings,
+    respond,
+)
 from podwire.agents.apiserver.protocol.patching import JSON_PATCH, apply_patch
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
@@ -65,7 +70,11 @@ def test_the_aliases_people_write_are_read() -> None:
 
 
 def test_warnings_are_truncated_as_upstream_does() -> None:
-    few = respond({}, warnings=["x" * 300, "y", "y"]).headers.getall("Warning")
+    def sent(warnings: list[str]) -> list[str]:
+        add_warnings(response := respond({}), warnings)
+        return response.headers.getall("Warning")
+
+    few = sent(["x" * 300, "y", "y"])
     assert few == [f'299 - "{"x" * 300}"', '299 - "y"']
-    many = respond({}, warnings=[f"{n:0300}" for n in range(1000)]).headers.getall("Warning")
+    many = sent([f"{n:0300}" for n in range(1000)])
     assert many == [f'299 - "{f"{n:0300}"[:256]}"' for n in range(MAX_WARNINGS_CHARS // 256)]

@@ -11,9 +11,9 @@ import pytest
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery import lifecycle
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
+from podwire.emulator.kube.apimachinery.deletion import plan_delete
 from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
-from podwire.emulator.kube.apimachinery.lifecycle import plan_delete
 from podwire.emulator.kube.apimachinery.objects import copy_json
 from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.quantity import canonical, parse
@@ -266,7 +266,7 @@ def test_deletion_waits_for_grace_and_finalizers() -> None:
     assert begun is not None
     assert begun["metadata"]["deletionTimestamp"] == "1970-01-12T13:47:10Z"
     assert begun["metadata"]["deletionGracePeriodSeconds"] == 30
-    assert plan_delete(PODS, begun, DeleteOptions(), NOW).obj is None
+    assert plan_delete(PODS, begun, DeleteOptions(), NOW).obj is begun
     shorter = plan_delete(PODS, begun, DeleteOptions(grace_period_seconds=5), NOW).obj
     assert shorter is not None
     assert shorter["metadata"]["deletionGracePeriodSeconds"] == 5

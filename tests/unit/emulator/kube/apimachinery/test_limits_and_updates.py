@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from podwire.emulator.base.eras import KUBEADM_2018
+from podwire.emulator.kube.apimachinery.deletion import plan_delete
 from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.lifecycle import (
     InvalidObjectError,
-    plan_delete,
     prepare_create,
     prepare_update,
 )
