@@ -16,12 +16,19 @@ from podwire.emulator.kube.changes.protocol import RUN_SEPARATOR, RUNS_GROUP
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from typing import Protocol
 
     from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import User
+
+    class SignedTokens(Protocol):
+        """Checks the tokens of the cluster's own programs, which are not listed."""
+
+        def user(self, token: bytes) -> UserInfo | None:
+            """The user; None for an invalid token."""
+
 
 ANONYMOUS: Final = UserInfo("system:anonymous", ("system:unauthenticated",))
 _AUTHENTICATED: Final = "system:authenticated"
@@ -36,7 +43,7 @@ class Authenticator:
     def __init__(
         self,
         tokens: Mapping[str, UserInfo],
-        components: ComponentTokens,
+        components: SignedTokens,
         accounts: ServiceAccountTokens | None = None,
     ) -> None:
         self._components, self._accounts = components, accounts

@@ -9,10 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.config import UserInfo
-from podwire.agents.apiserver.rbac.core.policy import ACCOUNT_PREFIX
-from podwire.agents.apiserver.rbac.core.rules import quoted
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.kinds.podspec.volumes import validate_token_lifetime
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
@@ -88,7 +87,7 @@ def new_claims(spec: Object, account: Object, peek: Peek, now: int, identifier: 
         "jti": identifier,
         "kubernetes.io": private,
         "nbf": now,
-        "sub": f"{ACCOUNT_PREFIX}{namespace}:{name_of(account)}",
+        "sub": f"system:serviceaccount:{namespace}:{name_of(account)}",
     }
 
 
@@ -141,9 +140,9 @@ def accepted_audiences(claims: Object, wanted: Sequence[str], peek: Peek, now: f
     """Return the wanted audiences for which a token is valid now; InvalidTokenError if none."""
     audiences = [each for each in wanted if each in claims["aud"]]
     if not audiences:
-        own, target = quoted(claims["aud"]), quoted(wanted)
+        own, target = (" ".join(map(quote, each)) for each in (claims["aud"], wanted))
         raise InvalidTokenError(
-            f"token audiences {own} is invalid for the target audiences {target}"
+            f"token audiences [{own}] is invalid for the target audiences [{target}]"
         )
     if now >= claims["exp"]:
         raise InvalidTokenError("service account token has expired")
