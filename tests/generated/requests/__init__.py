@@ -14,6 +14,7 @@ A difference is of one of three classes:
     Other objects are left, one server refuses what the other does, or the answers' contents differ.
 ``code``
     Both refuse, differently.  Where Kubernetes fails with a 500, any other refusal is right.
+    Where it writes and then answers 406 or 500, it is also right to refuse without a change.
 ``setup``
     The objects differ before the request.  The rest of the case does not repeat that difference.
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from tests.generated.requests import options
+from tests.generated.requests.kinds import NEW
 from tests.generated.requests.model import ABSENT, BROKEN_SYNTAXES, Body, Edit
 from tests.generated.requests.options import OTHER_UID, Option
 
@@ -111,7 +112,7 @@ def _base(dice: Dice, kind: Kind, verb: str, subresource: str, letter: str) -> O
         api_version, name = _OWN_KINDS[subresource]
         return kind.identity(letter) | {"apiVersion": api_version, "kind": name}
     is_partial = (verb == "apply" or subresource) and dice.chance(0.5)
-    return kind.identity(letter) if is_partial else kind.manifest(letter)
+    return kind.identity(letter) if is_partial and letter != NEW else kind.manifest(letter)
 
 
 def misspelled(dice: Dice, body: Body) -> Body:

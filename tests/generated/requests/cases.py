@@ -50,7 +50,7 @@ def merge_patch(path: str, *edits: Edit) -> Request:
 
 
 def _fixtures(dice: Dice, kind: Kind) -> tuple[Request, ...]:
-    query = _BY_CREATOR if dice.chance(0.75) else ()
+    query = _BY_CREATOR if dice.chance(0.4) else ()
     made = [Request("POST", kind.collection, Body(kind.manifest(each)), query) for each in FIXTURES]
     if kind.kind == "Pod":
         account = Body({"metadata": {"name": "default"}, "automountServiceAccountToken": False})
@@ -204,7 +204,7 @@ def generate(seed: int) -> Case:
     is_collection = request.path.endswith(f"/{kind.plural}") and request.method != "POST"
     # A write that creates needs more than its own verb.
     may_create = request.method in {"PUT", "PATCH"} and request.path == kind.path_of(NEW)
-    has_role = dice.chance(0.5 if may_create else 0.17)
+    has_role = dice.chance(0.65 if may_create else 0.17)
     return Case(
         seed,
         kind,

@@ -17,11 +17,15 @@ if TYPE_CHECKING:
     from tests.generated.requests.running import Answer, Outcome
 
 CLASSES: Final = ("effect", "code", "setup")
+# Kubernetes can fail to encode its answer after it has written.  To change nothing is right too.
+_LATE_REFUSALS: Final = (HTTPStatus.NOT_ACCEPTABLE, HTTPStatus.INTERNAL_SERVER_ERROR)
 _ABSENT: Final = "absent"
 # What precedes the fields of an object, wherever that is.
 _HOLDER: Final = re.compile(
     r"^(\.body(\.items\[\d+]|\.rows\[\d+]\.object)?|\.events\.objects\[\d+])"
 )
+# If one of these differs in an answer, so does the rest.
+_DECISIVE: Final = (".events.sequence", ".body.kind", ".type")
 _OWNERS: Final = re.compile(r"(?<=\.managedFields).*")
 _VARIABLE: Final = re.compile(r'"[^"]*"|\S*\d\S*')
 
@@ -114,6 +118,8 @@ def compare(case: Case, tag: str, ours: Outcome, real: Outcome) -> list[Differen
         if codes.category == "effect":
             return found
     after = list(_object_places(*(names.value(each.after) for names, each in sides)))
+    if real.answer.status in _LATE_REFUSALS and ours.after == ours.before:
+        after = []
     found += [
         _difference("effect", case.action, f"after: {key} ", at) for key, at in after if is_new(at)
     ]
@@ -125,7 +131,7 @@ def compare(case: Case, tag: str, ours: Outcome, real: Outcome) -> list[Differen
     if ("events" in answers[0]) != ("events" in answers[1]):
         who = "ours" if "events" in answers[0] else "real"
         return [*found, Difference("effect", f"{case.action}: only {who} streams", "")]
-    places = [place for place in places if place.path == ".events.sequence"] or places
+    places = [place for place in places if place.path in _DECISIVE] or places
     category = "code" if is_refusal(real.answer) else "effect"
     for place in places:
         inner = place._replace(path=_HOLDER.sub("", place.path))

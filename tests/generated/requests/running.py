@@ -196,7 +196,7 @@ class Run:
         query = request_of(case).query
         if ("continue", "$CONTINUE") in query:
             first = (("limit", "1"), *[("labelSelector", "case=$TAG")] * case.is_shared)
-            path = case.request.path.replace("/watch/", "/").removesuffix(f"/{target['name']}")
+            path = case.request.path.replace("/watch/", "/")
             path = path.removesuffix(f"/{kind.name_of(TARGET)}")
             page = self._must(Request("GET", path, query=first))
             self._values["$CONTINUE"] = page["metadata"].get("continue", "")

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from tests.generated.requests.model import Object
 
-REAL_FLAGS: Final = ("--api-audiences=https://kubernetes.default.svc.cluster.local",)
 # The same user as in the real server's token file.
 OUR_SETTINGS: Final = {
     "rbac": True,
@@ -36,7 +35,7 @@ _DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 @contextlib.contextmanager
 def real_server(directory: Path) -> Iterator[Client]:
     """Run kube-apiserver, so that ``served_in`` finds it."""
-    with real_api_server(directory, rbac=True, flags=REAL_FLAGS) as client:
+    with real_api_server(directory, rbac=True) as client:
         install(client)
         (directory / _ADDRESS_FILE).write_text(json.dumps([client.port, client.ca]))
         try:

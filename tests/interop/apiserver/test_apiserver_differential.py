@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.generated.requests.cases import generate
 from tests.generated.requests.judging import Judge
-from tests.generated.requests.servers import OUR_SETTINGS, REAL_FLAGS, install
+from tests.generated.requests.servers import OUR_SETTINGS, install
 from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences, our_api_server
 from tests.support.apiserver.api_servers import SERVICE_RANGES
 from tests.support.apiserver.network_objects import NAME, OBJECTS
@@ -193,7 +193,7 @@ AHEAD = {
 @contextlib.contextmanager
 def both_servers(directories: pytest.TempPathFactory, ip_family: str) -> Iterator[Servers]:
     with (
-        real_api_server(directories.mktemp("real"), ip_family, rbac=True, flags=REAL_FLAGS) as real,
+        real_api_server(directories.mktemp("real"), ip_family, rbac=True) as real,
         our_api_server(directories.mktemp("ours"), ip_family) as ours,
     ):
         both = Servers(ours, real)

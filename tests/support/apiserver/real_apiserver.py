@@ -20,7 +20,7 @@ from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import wait_for
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from tests.support.apiserver.api_servers import Pki
 
@@ -105,11 +105,11 @@ def command(
 
 @contextlib.contextmanager
 def real_api_server(
-    directory: Path, ip_family: str = "ipv4", *, rbac: bool = False, flags: Sequence[str] = ()
+    directory: Path, ip_family: str = "ipv4", *, rbac: bool = False
 ) -> Iterator[Client]:
-    """Run kube-apiserver with the Service ranges of ``api_server``, and further ``flags``."""
+    """Run kube-apiserver with its defaults and the Service ranges of ``api_server``."""
     pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
-    argv = [*command(directory, pki, port, etcd, ip_family), *flags]
+    argv = command(directory, pki, port, etcd, ip_family)
     if rbac:
         argv.append("--authorization-mode=Node,RBAC")
     log = directory / "kube-apiserver.log"
