@@ -64,12 +64,18 @@ def _patched(media: str, data: bytes, old: Object, resource: ResourceType) -> Ob
         raise bad_request(str(error)) from None
 
 
+def _is_operation(value: Any) -> bool:
+    if not isinstance(value, dict):
+        return value is None
+    return all(isinstance(value.get(key), str | None) for key in ("op", "path", "from"))
+
+
 def json_patch(patch: Any, old: Object) -> Object:
     """An object with operations of RFC 6902 applied.  StatusError 400, 413 or 422."""
-    if not isinstance(patch, list):
+    if not isinstance(patch, list) or not all(map(_is_operation, patch)):
         raise bad_request(
-            f"error decoding patch: json: cannot unmarshal {strict.json_name(patch)} into Go value "
-            "of type []handlers.jsonPatchOp"
+            "error decoding patch: json: cannot unmarshal "
+            f"{strict.json_name(patch)} into Go value of type []handlers.jsonPatchOp"
         )
     if len(patch) > MAX_JSON_PATCH_OPERATIONS:
         raise StatusError(

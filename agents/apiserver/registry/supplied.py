@@ -47,7 +47,7 @@ class SuppliedObjects:
     def claim(self, resource: ResourceType, new: Object) -> None:
         """Make sure that what a user writes under such a name has managedFields, in place.
 
-        It has none if the client names no field manager, or if the manifest has only a name.
+        It has none if the client resets them, or if the manifest has only a name.
         """
         if self.has_name(resource, namespace_of(new), name_of(new)) and not is_managed_by_user(new):
             entry = {"manager": "unknown", "operation": "Update", "apiVersion": new["apiVersion"]}

@@ -138,7 +138,7 @@ def _comparable(stored: Obj) -> Obj:
         references[:] = [each for at, each in enumerate(references) if each not in references[:at]]
     entries = obj["metadata"].pop("managedFields", ())
     if obj["kind"] == "Pod":
-        obj["status"].pop("qosClass", None)
+        obj.get("status", {}).pop("qosClass", None)
     if obj["kind"] == "Service":
         obj["spec"] |= {"clusterIP": None, "clusterIPs": None}
     for each in entries:

@@ -20,7 +20,7 @@ _MERGE_KEYS: Final = ("uid", "containerPort", "port", "name", "type")
 _SERVERS_OWN: Final = (
     "name", "namespace", "uid", "resourceVersion", "creationTimestamp", "generation",
     "managedFields", "clusterIP", "clusterIPs", "kind", "apiVersion", "ipFamilies",
-    "ipFamilyPolicy",
+    "ipFamilyPolicy", "priority",
 )  # fmt: skip
 type Place = tuple[Any, Any, str]
 

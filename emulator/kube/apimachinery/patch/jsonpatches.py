@@ -86,6 +86,8 @@ def _prepared(operation: Object, doc: Any) -> Object | None:
     if kind in ("move", "copy"):
         operation = {**operation, "from": _from_start(str(operation["from"]), doc)}
     source = str(operation["from"]) if kind in ("move", "copy") else path
+    if not source.startswith("/"):
+        raise PatchError(f"{_MISSING[kind].format(source)}: missing value")
     *parents, key = [part.replace("~1", "/").replace("~0", "~") for part in source.split("/")[1:]]
     holder = doc
     for part in parents:
@@ -98,6 +100,8 @@ def _prepared(operation: Object, doc: Any) -> Object | None:
     if isinstance(holder, dict) and key not in holder:
         if kind == "replace":
             return {**operation, "op": "add"}
+        if kind == "copy":
+            return {"op": "add", "path": path, "value": None}
         if kind == "test" and operation.get("value") is None:
             return None
         if kind in ("remove", "move"):

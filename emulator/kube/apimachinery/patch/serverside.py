@@ -118,7 +118,7 @@ def record_update(
 
 def _is_nonzero(count: Fields, obj: Object) -> bool:
     """Return whether an object's Scale has the count.  It also knows only that field's owners."""
-    return all(dig(obj, *(key[2:] for key in path)) for path in fieldset.paths(count))
+    return any(dig(obj, *(key[2:] for key in path)) for path in fieldset.paths(count))
 
 
 def _has_owner(fields: Fields, owners: Managers) -> bool:

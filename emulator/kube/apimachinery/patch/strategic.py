@@ -96,12 +96,17 @@ def _with_order(
         raise PatchError("invalid patch format of setElementOrder list")
     remaining = (_identity(each, key) for each in order)
     named = (_identity(each, key) for each in items if not _is_directive(each))
-    if order and not all(each in remaining for each in named):
+    is_in_order = all(each in remaining for each in named)
+    kept = [each for each in items if not _is_directive(each) or each[DIRECTIVE] != "delete"]
+    if kept and _is_directive(kept[-1]):  # upstream also wants a place for it
+        is_in_order = is_in_order and bool([*remaining])
+    if order and not is_in_order:
         raise PatchError(f"The order in patch list {name} doesn't match its $setElementOrder list")
     if not current and not items:
         if name in patch:
             raise PatchError("no elements in any of the given slices")
         return None
+    live: list[Any]
     if not current:
         merged, live = _plain(items), []
     elif name in patch:

@@ -73,22 +73,23 @@ def with_holders(fields: Fields, type_: FieldType) -> Fields:
     return out
 
 
-def _whole(value: Any, type_: FieldType) -> Fields:
+def _whole(value: Any, type_: FieldType, *, is_applied: bool = False) -> Fields:
     """Return the node of a value that is added or removed, with all that Go would write of it."""
     out: Fields = {SELF: {}}
     if type_.has_members and isinstance(value, dict):
         fields, element = type_.fields, type_.element
         for key, each in value.items():
             inner = fields.get(key, element)
-            if each or not inner.omits_empty:
-                out[inner.key or f"f:{key}"] = _whole(each, inner) if inner.is_granular else {}
+            if each or is_applied or not inner.omits_empty:
+                node = _whole(each, inner, is_applied=is_applied) if inner.is_granular else {}
+                out[inner.key or f"f:{key}"] = node
         for key in type_.always_written:
             if key not in value:
                 out[fields[key].key] = _whole({}, fields[key])
     elif type_.has_items and isinstance(value, list):
         for item in value:
             key = type_.key_of(item)
-            out[key] = {} if key in out else _whole(item, type_.element)
+            out[key] = {} if key in out else _whole(item, type_.element, is_applied=is_applied)
     return out if len(out) > 1 else {}
 
 
@@ -134,7 +135,9 @@ def _compare_members(
             now = zero(inner.code)
         if was is _ABSENT:
             if now is not _ABSENT:
-                changed[key] = _whole(now, inner) if inner.is_granular else {}
+                changed[key] = (
+                    _whole(now, inner, is_applied=is_applied) if inner.is_granular else {}
+                )
         elif now is _ABSENT:
             removed[key] = _whole(was, inner)
         elif was != now:
@@ -163,7 +166,8 @@ def _compare_items(
             put(removed, key, below[1])
             continue
         if now:
-            changed[key] = _whole(now[0], type_.element) if len(now) == 1 else {}
+            node = _whole(now[0], type_.element, is_applied=is_applied)
+            changed[key] = node if len(now) == 1 else {}
         if was:
             removed[key] = _whole(was[0], type_.element) if len(was) == 1 else {}
     return changed, removed

@@ -37,7 +37,8 @@ def _struct(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> None
             found["d"][field] = inner["default"]
         if any(each.get("nullable") or "default" in each for each in (inner, listed)):
             found["n"].append(field)
-    found["o"] = schema.get("x-kubernetes-preserve-unknown-fields") or not found["f"]
+    is_open = any(map(schema.get, ("x-kubernetes-preserve-unknown-fields", "additionalProperties")))
+    found["o"] = is_open or not found["f"]
     found["a"] = name != ROOT and schema.get("x-kubernetes-map-type") == "atomic"
     if schema.get("x-kubernetes-embedded-resource"):
         found["f"] |= {"apiVersion": "s", "kind": "s", "metadata": "@meta.v1.ObjectMeta"}

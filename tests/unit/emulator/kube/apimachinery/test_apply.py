@@ -272,3 +272,9 @@ def test_malformed_entries_that_earlier_releases_stored_do_no_harm() -> None:
     assert owners(update(stored, EDITOR, replicas=2))["editor"] == [".spec.replicas"]
     with pytest.raises(StatusError, match=r'conflict with "a": \.spec\.replicas'):
         apply(stored, manifest({"name": "d"}, replicas=2), ALICE)
+
+
+def test_an_apply_to_the_scale_without_a_count_changes_nothing() -> None:
+    obj = apply(None, manifest({"name": "c"}, replicas=1), ALICE)
+    empty = {key: value for key, value in manifest().items() if key != "spec"}
+    assert apply(obj, empty, BOB._replace(subresource="scale")) == obj

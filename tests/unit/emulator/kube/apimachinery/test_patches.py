@@ -162,6 +162,10 @@ def test_json_patches_tolerate_replacing_and_testing_missing_members() -> None:
             "copy operation does not apply: doc is missing from path: /a/b: missing value",
         ),
         ({"op": "test", "path": "/l", "value": 1}, "testing value /l failed: test failed"),
+        (
+            {"op": "copy", "from": "", "path": "/c"},
+            "copy operation does not apply: doc is missing from path: : missing value",
+        ),
         ({"op": "turn", "path": "/l"}, "Unknown operation 'turn'"),
         ({"path": "/l"}, "Operation does not contain 'op' member"),
     ],
