@@ -201,8 +201,6 @@ class ApiServer:
         parts = [part for part in request.path.split("/") if part]
         if (remote := self._aggregation.owner_of(parts)) is not None:
             return await self._aggregation.serve(request.connection, user, remote)
-        if request.route is not None:
-            return await self._resource(request, user, request.route)
         match parts:
             case []:
                 self._only_get(request)
@@ -261,6 +259,8 @@ class ApiServer:
                 from podwire.agents.apiserver.handlers.runs import serve_runs
 
                 return await serve_runs(request, user, self._rest.objects.runs)
+            case _ if request.route is not None:
+                return await self._resource(request, user, request.route)
         raise no_such_path()
 
     async def _openapi(self, request: Request, version: str, path: str) -> web.StreamResponse:
