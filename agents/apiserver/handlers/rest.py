@@ -9,7 +9,7 @@ from podwire.agents.apiserver.handlers.metrics import Metrics
 from podwire.agents.apiserver.handlers.reads import Reads
 from podwire.agents.apiserver.handlers.writes import Write
 from podwire.agents.apiserver.protocol import body as bodies
-from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.protocol.negotiate import accepted, respond
 from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, STRATEGIC
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery import status as errors
@@ -72,6 +72,8 @@ class Rest:
     async def serve(self, call: Call, route: Route) -> web.StreamResponse:
         """Serve an authorized request; raises StatusError."""
         _check_route(call, route)
+        if call.subresource == "log" and "text/plain" not in call.accept:
+            accepted(call.accept)
         if call.subresource in CONNECTIONS:
             from podwire.agents.apiserver.proxy import httpproxy, pods
 

@@ -88,7 +88,7 @@ def _printer(columns: list[Object]) -> Printer:
     shown = [NAME]
     for column in columns:
         if column.get("name") == "Age" and column.get("type") == "date":
-            shown.append(AGE)
+            shown.append(AGE._replace(type="date"))
             continue
         shown.append(
             Column(
@@ -196,7 +196,9 @@ def resources_of(
             read = _with_defaults(schema, f"{group}/{name}", read)
         extra = version.get("subresources") or {}
         strategy = _strategy(schema) if root is None else _root_strategy(root, kind)
-        if paths := [str(each.get("jsonPath")) for each in items(version, "selectableFields")]:
+        paths = [str(each.get("jsonPath")) for each in items(version, "selectableFields")]
+        # Selectors read stored objects, so they cannot name fields that a webhook computes.
+        if paths and (prepare is None or version.get("storage")):
             strategy = strategy._replace(selectable_fields=_field_reader(paths, schema or {}))
         if extra.get("scale") is not None:
             scale = ScalePaths.of_definition(extra["scale"])
