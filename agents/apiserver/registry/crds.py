@@ -65,6 +65,7 @@ _STRATEGY: Final = Strategy(
     advise=_advise,
     has_generation=True,
     status_metadata=(),
+    selectable_fields=lambda _: {},
     allow_unconditional_update=False,
 )
 _READ_VERBS: Final = ("get", "list", "watch")

@@ -294,7 +294,9 @@ class Objects(Lister):
         def prepare(old: Object, patched: Object | None = None) -> Object | None:
             wanted = patched or change(old if pure else copy_json(old))
             is_given = pure and patched is None
-            new = prepare_update(resource, wanted, old, subresource=subresource, is_given=is_given)
+            new = prepare_update(
+                resource, wanted, old, subresource=subresource, is_given=is_given, now=self.now()
+            )
             if new == old:
                 return None
             if request_info is not None and not is_managed:

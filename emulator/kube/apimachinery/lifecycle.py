@@ -151,6 +151,7 @@ def complete_create(
     # The status of a custom resource is absent at first: its schema may want something in it.
     if resource.subresource("status") is not None and not strategy.has_schema:
         obj.setdefault("status", {})
+    _add_missing(obj, strategy.zero_values)
     _begin(resource, obj, None)
     found = _check_metadata(resource, obj)
     found += strategy.validate(obj) + strategy.validate_create(obj)
@@ -158,12 +159,20 @@ def complete_create(
         raise InvalidObjectError(resource, obj, None, found)
 
 
+def _add_missing(obj: Object, tree: Object | None) -> None:
+    for key, value in tree.items() if tree else ():
+        if isinstance(value, dict):
+            _add_missing(sub(obj, key), value)
+        else:
+            obj.setdefault(key, value)
+
+
 def _check_metadata(resource: ResourceType, obj: Object) -> list[FieldError]:
     return check_metadata(
         obj,
         namespaced=resource.namespaced,
         name_check=resource.strategy.validate_name,
-        is_builtin=bool(resource.schema),
+        is_builtin=bool(resource.schema) and not resource.strategy.allows_any_finalizer,
     )
 
 
@@ -174,12 +183,13 @@ def prepare_update(
     *,
     subresource: str = "",
     is_given: bool = False,
+    now: float = 0.0,
 ) -> Object:
     """The object to store when ``old`` is replaced by ``new``; neither is changed.
 
     ``new`` is of the subresource's kind, or of the resource's own.  The result may share parts with
     ``old``.  Of a ``new`` one that ``is_given``, those members are used up that are not those of
-    ``old``.  Raises StatusError 400, 409 or 422.
+    ``old``.  ``now`` is for the times in a status.  Raises StatusError 400, 409 or 422.
     """
     strategy, had = resource.strategy, old["metadata"]
     part = resource.subresource(subresource) if subresource else None
@@ -218,6 +228,8 @@ def prepare_update(
             found += [error for error in wrong if error not in before]
         found += _immutable(strategy.immutable, out, old)
         found += strategy.validate_update(out, old)
+    elif subresource == "status" or out.get("status") is not old.get("status"):
+        found += _complete_status(resource, out, old, now)
     if found:
         raise InvalidObjectError(resource, out, old, found)
     return out
@@ -262,6 +274,7 @@ def _prepare_ordinary(resource: ResourceType, new: Object, old: Object) -> None:
             new.pop("status", None)
     strategy.prepare_for_update(new, old)
     strategy.set_defaults(new)
+    _add_missing(new, strategy.zero_values)
     _begin(resource, new, old)
     if strategy.has_generation and _intent(resource, new) != _intent(resource, old):
         new["metadata"]["generation"] = (old["metadata"].get("generation") or 0) + 1
@@ -353,3 +366,18 @@ def _store_status(resource: ResourceType, new: Object, old: Object) -> Object:
         resource.strategy.prepare_for_update(out, old)
         resource.strategy.set_defaults(out)
     return out
+
+
+def _complete_status(
+    resource: ResourceType, new: Object, old: Object, now: float
+) -> list[FieldError]:
+    """Complete a written status in place, and return its errors."""
+    strategy = resource.strategy
+    if resource.schema or "status" in new or strategy.zero_values:
+        _add_missing(sub(new, "status"), dig(strategy.zero_values, "status"))
+    strategy.prepare_status(new, old, now)
+    if wrong := strategy.validate_status(new, old):
+        # As in an ordinary update, an invalid stored object must stay usable.
+        before = strategy.validate_status(old, old) if "status" in old else []
+        return [error for error in wrong if error not in before]
+    return []

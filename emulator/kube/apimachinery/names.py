@@ -242,6 +242,21 @@ def check_annotations(annotations: Any, field: str) -> list[FieldError]:
     return out
 
 
+def _check_owner(owner: Object) -> list[FieldError]:
+    where, api_version = "metadata.ownerReferences", str(owner.get("apiVersion") or "")
+    out = [
+        fe.invalid(f"{where}.{key}", "", f"{key} must not be empty")
+        for key in ("kind", "name", "uid")
+        if not owner.get(key)
+    ]
+    if api_version.count("/") > 1 or not api_version.rpartition("/")[2]:
+        out.insert(0, fe.invalid(f"{where}.apiVersion", api_version, "version must not be empty"))
+    if (api_version, owner.get("kind")) == ("v1", "Event"):
+        text = "/v1, Kind=Event is disallowed from being an owner"
+        out.append(fe.invalid(where, fe.as_json(owner), text))
+    return out
+
+
 def check_metadata(
     obj: Object, *, namespaced: bool, name_check: NameCheck, is_builtin: bool
 ) -> list[FieldError]:
@@ -268,12 +283,8 @@ def check_metadata(
             ]
     out += check_labels(meta.get("labels"), "metadata.labels")
     out += check_annotations(meta.get("annotations"), "metadata.annotations")
-    for i, owner in enumerate(owners):
-        out += [
-            fe.required(f"metadata.ownerReferences[{i}].{key}", f"{key} must not be empty")
-            for key in ("apiVersion", "kind", "name", "uid")
-            if not owner.get(key)
-        ]
+    for owner in owners:
+        out += _check_owner(owner)
     chiefs = [owner for owner in owners if owner.get("controller")]
     if len(chiefs) > 1:
         first, second = (f"{owner.get('kind')}/{owner.get('name')}" for owner in chiefs[:2])
@@ -284,9 +295,8 @@ def check_metadata(
         shown = fe.Text("[]v1.OwnerReference{...}")
         out.append(fe.invalid("metadata.ownerReferences", shown, text))
     for i, finalizer in enumerate(finalizers):
-        where = f"metadata.finalizers[{i}]"
-        out += [fe.invalid(where, finalizer, t) for t in qualified_name(finalizer)]
+        out += fe.checked("metadata.finalizers", finalizer, qualified_name)
         if is_builtin and "/" not in finalizer and finalizer not in _FINALIZERS:
             text = "name is neither a standard finalizer name nor is it fully qualified"
-            out.append(fe.invalid(where, finalizer, text))
+            out.append(fe.invalid(f"metadata.finalizers[{i}]", finalizer, text))
     return out

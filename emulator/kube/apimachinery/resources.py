@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.columns import NAME_AND_AGE
 from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ ALL_VERBS: Final = (
 )  # fmt: skip
 CREATE_ONLY: Final = ("create",)
 READ_WRITE: Final = ("get", "patch", "update")
+STATUS_METADATA: Final = ("annotations", "labels", "finalizers", "ownerReferences", "generateName")
 # The category behind ``kubectl get all``.
 ALL: Final = ("all",)
 
@@ -132,8 +134,9 @@ def _no_paths(_: Object) -> tuple[tuple[str | int, ...], ...]:
     return ()
 
 
-def _no_fields(_: Object) -> dict[str, Any]:
-    return {}
+def _namespace_field(obj: Object) -> dict[str, Any]:
+    """Upstream's default, which has this field even for a kind without namespaces."""
+    return {"metadata.namespace": namespace_of(obj)}
 
 
 class OtherVersion(NamedTuple):
@@ -151,12 +154,15 @@ class Strategy(NamedTuple):
     A new object goes through ``set_defaults``, ``prepare_for_create``, ``begin``, ``validate``,
     ``validate_create`` and ``admit``; a changed one through ``prepare_for_update``,
     ``set_defaults``, ``begin``, ``validate``, ``immutable``, ``validate_update`` and
-    ``admit_update``.
+    ``admit_update``.  A write to ``/status`` goes through ``prepare_status`` and
+    ``validate_status`` instead, unless ``has_schema``.
     Functions that return nothing change their first argument in place.
     """
 
     # What is wrong with a name.
     validate_name: NameCheck = dns1123_subdomain
+    # Whether a finalizer of a built-in kind may lack a domain.
+    allows_any_finalizer: bool = False
     set_defaults: Callable[[Object], None] = _nothing
     # Sets the first status, where that is not {}; what the client sent as status is gone by then,
     # unless ``has_first_status``.
@@ -200,9 +206,15 @@ class Strategy(NamedTuple):
     # Whether it also counts changes of annotations, which the kind's controller passes on.
     counts_annotations: bool = False
     # Members of metadata that a write to ``/status`` may change.
-    status_metadata: tuple[str, ...] = ("annotations", "labels", "finalizers", "ownerReferences")
+    status_metadata: tuple[str, ...] = STATUS_METADATA
+    # (new, old, now): completes a written status.  The spec of ``new`` is that of ``old``.
+    prepare_status: Callable[[Object, Object, float], None] = _nothing
+    # (new, old): validates a written status.  An error that the stored one has, too, is ignored.
+    validate_status: Callable[[Object, Object], list[FieldError]] = _no_errors
+    # The members that Go writes even if they are empty, as a tree.  Missing ones are added.
+    zero_values: Object | None = None
     # What field selectors may name besides name and namespace; false and 0 are values, None is "".
-    selectable_fields: Callable[[Object], dict[str, Any]] = _no_fields
+    selectable_fields: Callable[[Object], dict[str, Any]] = _namespace_field
     # Whether a PUT may leave out which version it replaces.
     allow_unconditional_update: bool = True
     # Whether a PUT creates what is not there.

@@ -24,10 +24,10 @@ KIND: Final = ResourceType(
     "scale",
     schema="autoscaling.v1.Scale",
     printer=printer_of(
-        NAME,
+        NAME._replace(format=""),
         number("Desired", "The desired number of instances.", integer_at("spec", "replicas")),
         number("Available", "The observed number of instances.", integer_at("status", "replicas")),
-        AGE,
+        AGE._replace(type="date"),
     ),
 )
 _IDENTITY: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")

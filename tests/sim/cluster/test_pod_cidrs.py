@@ -64,7 +64,7 @@ async def test_only_the_network_changes_the_subnet(podwire_cluster: Cluster) -> 
     cluster, api = podwire_cluster, podwire_cluster._api.client
     (first,) = await pod_cidrs(cluster)
     with pytest.raises(ApiError, match="may not change podCIDR"):
-        await api.patch(NODES, "", "node-1", {"spec": {"podCIDRs": ["10.9.0.0/24"]}})
+        await api.patch(NODES, "", "node-1", {"spec": {"podCIDR": "10.9.0.0/24"}})
     for subresource in ("", "status"):
         invalid = {"metadata": {"annotations": {ANNOTATION: "10.9.0.0"}}}
         with pytest.raises(ApiError, match="must be a valid CIDR"):

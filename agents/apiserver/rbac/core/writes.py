@@ -14,9 +14,6 @@ from podwire.agents.apiserver.rbac.core.policy import GROUP, Binding, escalation
 from podwire.agents.apiserver.rbac.core.rules import ALL, EVERYTHING, missing, rules_of
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery import status as errors
-from podwire.emulator.kube.apimachinery.kinds.certificates.certificatesigningrequest import (
-    check_status,
-)
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -92,9 +89,8 @@ def _reject_escalation(
 def check_decision(
     policy: Policy, user: UserInfo, subresource: str, request: Object, old: Object
 ) -> None:
-    """Raise StatusError 403 unless the user may approve or sign a certificate request, or 422."""
+    """Raise StatusError 403 unless the user may approve or sign a certificate request."""
     verb = "approve" if subresource == "approval" else "sign"
-    check_status(request, old, is_approval=verb == "approve")
     if verb == "sign" and (request.get("status") or {}) == (old.get("status") or {}):
         return
     group, signer = "certificates.k8s.io", str(dig(request, "spec", "signerName"))

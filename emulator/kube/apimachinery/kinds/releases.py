@@ -17,6 +17,7 @@ from podwire.emulator.kube.apimachinery.kinds.apps.statefulset import KIND as ST
 from podwire.emulator.kube.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod_with_secret
+from podwire.emulator.kube.apimachinery.kinds.core.podstatus import keep_qos_class
 from podwire.emulator.kube.apimachinery.kinds.networking.ingress import KIND as INGRESS
 from podwire.emulator.kube.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY
 from podwire.emulator.kube.apimachinery.objects import (
@@ -137,7 +138,9 @@ _OLD_INGRESS: Final = INGRESS._replace(
     to_storage=_ingress_to_storage,
     from_storage=_ingress_from_storage,
     strategy=INGRESS.strategy._replace(
-        validate=lambda obj: INGRESS.strategy.validate(_ingress_to_storage(obj))
+        validate=lambda obj: INGRESS.strategy.validate(_ingress_to_storage(obj)),
+        # Nothing has checked the types of its fields.
+        validate_status=lambda _new, _old: [],
     ),
 )
 
@@ -160,5 +163,7 @@ def time_uid(random_uid: str, created: str) -> str:
 
 
 _OLD_POD: Final = POD._replace(
-    strategy=POD.strategy._replace(prepare_for_create=_prepare_pod, admit=admit_pod_with_secret)
+    strategy=POD.strategy._replace(
+        prepare_for_create=_prepare_pod, admit=admit_pod_with_secret, prepare_status=keep_qos_class
+    )
 )

@@ -60,11 +60,6 @@ def set_template_defaults(spec: Object) -> None:
     set_pod_spec_defaults(sub(template, "spec"))
 
 
-def have_no_replicas(obj: Object) -> None:
-    """The first status of what counts its replicas."""
-    obj["status"] = {"replicas": 0}
-
-
 def validate_template(spec: Object) -> list[FieldError]:
     """``template`` of a workload's spec."""
     template = spec.get("template") or {}

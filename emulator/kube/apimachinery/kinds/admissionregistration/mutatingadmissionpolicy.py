@@ -121,5 +121,6 @@ KIND: Final = ResourceType(
         is_programmable=True,
         has_generation=True,
         allow_unconditional_update=False,
+        allows_any_finalizer=True,
     ),
 )

@@ -16,6 +16,7 @@ from podwire.emulator.kube.apimachinery.kinds.admissionregistration.policies imp
     set_policy_defaults,
     validate_constraints,
 )
+from podwire.emulator.kube.apimachinery.kinds.statuses import validate_conditions
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
@@ -90,7 +91,9 @@ KIND: Final = ResourceType(
         validate=_validate,
         is_programmable=True,
         has_generation=True,
-        status_metadata=(),
+        status_metadata=("generateName",),
         allow_unconditional_update=False,
+        validate_status=validate_conditions,
+        allows_any_finalizer=True,
     ),
 )

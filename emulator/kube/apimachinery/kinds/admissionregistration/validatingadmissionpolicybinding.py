@@ -56,5 +56,6 @@ KIND: Final = ResourceType(
         validate=_validate,
         has_generation=True,
         allow_unconditional_update=False,
+        allows_any_finalizer=True,
     ),
 )

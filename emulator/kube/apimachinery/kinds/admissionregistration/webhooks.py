@@ -177,5 +177,6 @@ def configuration(kind: str, *, mutates: bool) -> ResourceType:
             is_programmable=True,
             has_generation=True,
             allow_unconditional_update=False,
+            allows_any_finalizer=True,
         ),
     )

@@ -31,6 +31,10 @@ def _set_defaults(obj: Object) -> None:
     set_default(spec, "conversion", {"strategy": "None"})
 
 
+def _storage_versions(obj: Object) -> list[str]:
+    return [each.get("name") for each in items(obj, "spec", "versions") if each.get("storage")]
+
+
 def _prepare_for_create(obj: Object) -> None:
     """A definition is served as soon as it is stored; its name keeps it apart from all others."""
     at = obj["metadata"]["creationTimestamp"]
@@ -48,12 +52,11 @@ def _prepare_for_create(obj: Object) -> None:
             ("Established", "InitialNamesAccepted", "the initial names have been accepted"),
         )
     ]
-    stored = [v.get("name") for v in items(spec, "versions") if v.get("storage")]
     names = copy_json(spec.get("names") or {})
     obj["status"] = {
         "conditions": conditions,
         "acceptedNames": names,
-        "storedVersions": stored,
+        "storedVersions": _storage_versions(obj),
     }
 
 
@@ -79,6 +82,11 @@ def _validate(obj: Object) -> list[FieldError]:
     return out
 
 
+def _prepare_status(new: Object, _old: Object, _now: float) -> None:
+    if not new["status"].get("storedVersions"):
+        new["status"]["storedVersions"] = _storage_versions(new)
+
+
 KIND: Final = ResourceType(
     group="apiextensions.k8s.io",
     version="v1",
@@ -98,7 +106,9 @@ KIND: Final = ResourceType(
         validate_update=check_change,
         is_programmable=True,
         has_generation=True,
-        status_metadata=(),
+        prepare_status=_prepare_status,
+        return_deleted_object=True,
         allow_unconditional_update=False,
+        allows_any_finalizer=True,
     ),
 )

@@ -41,5 +41,8 @@ KIND: Final = ResourceType(
         ),
         _row,
     ),
-    strategy=Strategy(keeps_nulls=True),
+    strategy=Strategy(
+        keeps_nulls=True,
+        zero_values={"revision": 0},
+    ),
 )

@@ -26,6 +26,7 @@ from podwire.emulator.kube.apimachinery.kinds.labelselector import (
     validate_own_selector,
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     set_template_defaults,
     validate_not_negative,
@@ -42,6 +43,12 @@ _STRATEGIES: Final = ("RollingUpdate", "OnDelete")
 _TEMPLATE_GENERATION: Final = "deprecated.daemonset.template.generation"
 # Of an int64; releases before 0.2.0 stored whatever a client wrote into the annotation.
 _MAX_DIGITS: Final = 19
+_COUNTS: Final = (
+    "currentNumberScheduled",
+    "desiredNumberScheduled",
+    "numberMisscheduled",
+    "numberReady",
+)
 
 
 def _set_defaults(obj: Object) -> None:
@@ -60,12 +67,6 @@ def _set_defaults(obj: Object) -> None:
 def _prepare_for_create(obj: Object) -> None:
     annotations = sub(sub(obj, "metadata"), "annotations")
     annotations[_TEMPLATE_GENERATION] = "1"
-    obj["status"] = {
-        "currentNumberScheduled": 0,
-        "desiredNumberScheduled": 0,
-        "numberMisscheduled": 0,
-        "numberReady": 0,
-    }
 
 
 def _count_templates(new: Object, old: Object | None) -> list[FieldError]:
@@ -108,6 +109,11 @@ def _validate(obj: Object) -> list[FieldError]:
         *_validate_strategy(spec.get("updateStrategy") or {}),
         *validate_not_negative(spec, "minReadySeconds", "revisionHistoryLimit"),
     ]
+
+
+def _prepare_status(new: Object, old: Object, _: float) -> None:
+    if count := dig(old, "metadata", "annotations", _TEMPLATE_GENERATION):
+        sub(new["metadata"], "annotations").setdefault(_TEMPLATE_GENERATION, count)
 
 
 KIND: Final = ResourceType(
@@ -163,5 +169,15 @@ KIND: Final = ResourceType(
         advise=advise_template,
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
+        prepare_status=_prepare_status,
+        validate_status=counts(
+            *_COUNTS,
+            "observedGeneration",
+            "updatedNumberScheduled",
+            "numberAvailable",
+            "numberUnavailable",
+            "collisionCount",
+        ),
+        zero_values={"status": dict.fromkeys(_COUNTS, 0)},
     ),
 )

@@ -24,6 +24,7 @@ from podwire.emulator.kube.apimachinery.kinds.labelselector import (
     validate_own_selector,
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     READY,
     set_template_defaults,
@@ -137,6 +138,16 @@ KIND: Final = ResourceType(
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
         counts_annotations=True,
-        status_metadata=("annotations", "finalizers", "ownerReferences"),
+        status_metadata=("annotations", "finalizers", "ownerReferences", "generateName"),
+        validate_status=counts(
+            "replicas",
+            "observedGeneration",
+            "unavailableReplicas",
+            "terminatingReplicas",
+            "collisionCount",
+            updatedReplicas=("replicas",),
+            readyReplicas=("replicas",),
+            availableReplicas=("replicas", "readyReplicas"),
+        ),
     ),
 )

@@ -10,14 +10,14 @@ from podwire.emulator.kube.apimachinery.kinds.labelselector import (
     validate_own_selector,
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import validate_replica_counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     REPLICA_COLUMNS,
-    have_no_replicas,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
 from podwire.emulator.kube.apimachinery.scale import SCALE
 
@@ -53,11 +53,11 @@ KIND: Final = ResourceType(
     printer=printer_of(*REPLICA_COLUMNS, SELECTOR),
     strategy=Strategy(
         set_defaults=_set_defaults,
-        prepare_for_create=have_no_replicas,
         validate=_validate,
         advise=advise_template,
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
-        selectable_fields=lambda obj: {"status.replicas": dig(obj, "status", "replicas") or 0},
+        validate_status=validate_replica_counts,
+        zero_values={"status": {"replicas": 0}},
     ),
 )

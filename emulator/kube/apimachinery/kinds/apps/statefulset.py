@@ -9,6 +9,7 @@ from podwire.emulator.kube.apimachinery.columns import AGE, NAME, TEMPLATE, prin
 from podwire.emulator.kube.apimachinery.kinds.core.validation.claims import validate_claim_spec
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_own_selector
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     READY,
     set_template_defaults,
@@ -166,10 +167,6 @@ def _advise(obj: Object) -> list[str]:
     return out
 
 
-def _prepare_for_create(obj: Object) -> None:
-    obj["status"] = {"replicas": 0, "availableReplicas": 0}
-
-
 KIND: Final = ResourceType(
     group="apps",
     version="v1",
@@ -182,10 +179,19 @@ KIND: Final = ResourceType(
     printer=printer_of(NAME, READY, AGE, *TEMPLATE),
     strategy=Strategy(
         set_defaults=_set_defaults,
-        prepare_for_create=_prepare_for_create,
         validate=_validate,
         advise=_advise,
         validate_update=_validate_update,
         has_generation=True,
+        validate_status=counts(
+            "replicas",
+            "observedGeneration",
+            "collisionCount",
+            currentReplicas=("replicas",),
+            updatedReplicas=("replicas",),
+            readyReplicas=("replicas",),
+            availableReplicas=("replicas", "readyReplicas"),
+        ),
+        zero_values={"status": {"replicas": 0, "availableReplicas": 0}},
     ),
 )

@@ -19,6 +19,7 @@ from podwire.emulator.kube.apimachinery.kinds.autoscaling.rules import (
     set_behavior_defaults,
     validate_autoscaler,
 )
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import (
     ALL,
@@ -113,5 +114,6 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         set_defaults=_set_defaults,
         validate=lambda obj: validate_autoscaler(to_newest(obj).get("spec") or {}),
+        validate_status=counts("currentReplicas", "desiredReplicas"),
     ),
 )

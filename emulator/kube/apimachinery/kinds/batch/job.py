@@ -21,6 +21,7 @@ from podwire.emulator.kube.apimachinery.kinds.labelselector import (
     validate_label_selector,
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     set_template_defaults,
     validate_template_labels,
@@ -231,5 +232,6 @@ KIND: Final = ResourceType(
             "suppress this warning"
         ),
         selectable_fields=lambda obj: {"status.successful": dig(obj, "status", "succeeded") or 0},
+        validate_status=counts("active", "succeeded", "failed", "terminating", ready=("active",)),
     ),
 )

@@ -37,6 +37,10 @@ KIND: Final = ResourceType(
         AGE,
     ),
     strategy=Strategy(
-        validate=_validate, allow_create_on_update=True, allow_unconditional_update=False
+        validate=_validate,
+        allow_create_on_update=True,
+        allow_unconditional_update=False,
+        zero_values={"spec": {}},
+        allows_any_finalizer=True,
     ),
 )

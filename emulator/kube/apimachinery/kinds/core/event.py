@@ -27,10 +27,8 @@ def _selectable_fields(obj: Object) -> dict[str, Any]:
     controller = obj.get("reportingComponent") or obj.get("reportingController")
     return {
         **{f"involvedObject.{name}": about.get(name) for name in _REFERENCE},
-        **{f"regarding.{name}": about.get(name) for name in _REFERENCE},
         "reason": obj.get("reason"),
         "reportingComponent": controller,
-        "reportingController": controller,
         "source": source.get("component") or controller,
         "type": obj.get("type"),
     }
@@ -103,5 +101,6 @@ KIND: Final = ResourceType(
         allow_create_on_update=True,
         outlives_namespace=True,
         ttl_s=EVENT_TTL_S,
+        allows_any_finalizer=True,
     ),
 )

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
 from podwire.emulator.kube.apimachinery.names import dns1123_label
 from podwire.emulator.kube.apimachinery.objects import dig, items, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, Subresource
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
@@ -20,17 +22,23 @@ def _set_defaults(obj: Object) -> None:
 
 
 def _prepare_for_create(obj: Object) -> None:
-    sub(obj, "spec").setdefault("finalizers", ["kubernetes"])
+    if "kubernetes" not in (finalizers := items(obj, "spec", "finalizers")):
+        sub(obj, "spec")["finalizers"] = [*finalizers, "kubernetes"]
     obj["status"] = {"phase": "Active"}
 
 
+def _spec_of(obj: Object) -> Object:
+    finalizers = items(obj, "spec", "finalizers")
+    return {"finalizers": finalizers} if finalizers else {}
+
+
 def _prepare_for_update(new: Object, old: Object) -> None:
-    sub(new, "spec")["finalizers"] = items(old, "spec", "finalizers")
+    new["spec"] = _spec_of(old)
 
 
 def _finalize(new: Object, old: Object) -> Object:
     """``/finalize`` writes everything but the status, including ``spec.finalizers``."""
-    out = {**new, "spec": {"finalizers": items(new, "spec", "finalizers")}, "status": old["status"]}
+    out = {**new, "spec": _spec_of(new), "status": old["status"]}
     _set_defaults(out)
     return out
 
@@ -38,6 +46,19 @@ def _finalize(new: Object, old: Object) -> Object:
 def _prepare_for_delete(obj: Object) -> None:
     obj["metadata"].pop("deletionGracePeriodSeconds", None)
     sub(obj, "status")["phase"] = "Terminating"
+
+
+def _prepare_status(new: Object, _old: Object, _now: float) -> None:
+    _set_defaults(new)
+    new["status"]["phase"] = new["status"].get("phase") or "Active"
+
+
+def _validate_status(new: Object, _: Object) -> list[FieldError]:
+    phase, is_deleted = new["status"].get("phase"), "deletionTimestamp" in new["metadata"]
+    if phase == (wanted := "Terminating" if is_deleted else "Active"):
+        return []
+    text = f"may only be '{wanted}' if `deletionTimestamp` is {'not ' * is_deleted}empty"
+    return [fe.invalid("status.Phase", phase, text)]
 
 
 KIND: Final = ResourceType(
@@ -62,5 +83,7 @@ KIND: Final = ResourceType(
         has_spec_finalizers=True,
         immortal=("default", "kube-system", "kube-public"),
         selectable_fields=lambda obj: {"status.phase": dig(obj, "status", "phase")},
+        prepare_status=_prepare_status,
+        validate_status=_validate_status,
     ),
 )

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of, wide
 from podwire.emulator.kube.apimachinery.kinds.podspec.placement import TAINT_EFFECTS
+from podwire.emulator.kube.apimachinery.kinds.statuses import amounts
 from podwire.emulator.kube.apimachinery.names import label_value, qualified_name
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, proxy
@@ -17,11 +18,43 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE_PREFIX: Final = "node-role.kubernetes.io/"
+_NODE_INFO: Final = (
+    "machineID", "systemUUID", "bootID", "kernelVersion", "osImage", "containerRuntimeVersion",
+    "kubeletVersion", "kubeProxyVersion", "operatingSystem", "architecture",
+)  # fmt: skip
 
 
 def _set_defaults(obj: Object) -> None:
-    sub(obj, "spec")
-    sub(obj, "status")
+    if cidrs := _pod_cidrs(spec := sub(obj, "spec")):
+        spec["podCIDR"], spec["podCIDRs"] = cidrs[0], cidrs
+    _default_allocatable(obj)
+
+
+def _pod_cidrs(spec: Object) -> list[str]:
+    """Return a node's subnets; if its two fields disagree, ``podCIDR`` wins."""
+    single, listed = spec.get("podCIDR"), items(spec, "podCIDRs")
+    return [single] if single and listed[:1] != [single] else listed
+
+
+def _default_allocatable(obj: Object, *_: Any) -> None:
+    status = sub(obj, "status")
+    if status.get("capacity") and "allocatable" not in status:
+        status["allocatable"] = dict(status["capacity"])
+
+
+def _validate_status(new: Object, old: Object) -> list[FieldError]:
+    out: list[FieldError] = []
+    status, had = new["status"], old.get("status", {})
+    changed = (key for key in ("capacity", "allocatable") if status.get(key) != had.get(key))
+    for error in amounts(*changed)(new, old):
+        # Upstream spells this path with a dot.
+        out.append(error._replace(field=error.field.replace("[", ".").removesuffix("]")))
+    seen = set()
+    for i, address in enumerate(items(status, "addresses")):
+        if (pair := (address.get("type"), address.get("address"))) in seen:
+            out.append(fe.duplicate(f"status.addresses[{i}]", fe.as_json(address)))
+        seen.add(pair)
+    return out
 
 
 def _validate(obj: Object) -> list[FieldError]:
@@ -38,7 +71,7 @@ def _validate(obj: Object) -> list[FieldError]:
             text = "taints must be unique by key and effect pair"
             twice = fe.duplicate(where, fe.Text("core.Taint{...}"))
             out.append(twice._replace(detail=text))
-    return out + validate_cidrs("spec.podCIDRs", items(obj, "spec", "podCIDRs"))
+    return out + validate_cidrs("spec.podCIDRs", _pod_cidrs(obj.get("spec") or {}))
 
 
 def validate_cidrs(where: str, cidrs: list[Any]) -> list[FieldError]:
@@ -129,6 +162,14 @@ KIND: Final = ResourceType(
         has_first_status=True,
         selectable_fields=lambda obj: {
             "spec.unschedulable": bool(dig(obj, "spec", "unschedulable"))
+        },
+        prepare_status=_default_allocatable,
+        validate_status=_validate_status,
+        zero_values={
+            "status": {
+                "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+                "nodeInfo": dict.fromkeys(_NODE_INFO, ""),
+            }
         },
     ),
 )

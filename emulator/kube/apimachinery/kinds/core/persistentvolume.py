@@ -18,6 +18,7 @@ from podwire.emulator.kube.apimachinery.kinds.core.validation.volumes import (
     validate_volume,
     validate_volume_update,
 )
+from podwire.emulator.kube.apimachinery.kinds.statuses import default_phase
 from podwire.emulator.kube.apimachinery.objects import add_finalizer, dig, name_of, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, Immutable, ResourceType, Strategy
 
@@ -105,5 +106,6 @@ KIND: Final = ResourceType(
         validate_update=validate_volume_update,
         immutable=(Immutable("spec.volumeMode"),),
         return_deleted_object=True,
+        prepare_status=default_phase,
     ),
 )

@@ -17,6 +17,7 @@ from podwire.emulator.kube.apimachinery.columns import (
 )
 from podwire.emulator.kube.apimachinery.kinds.core.accessmodes import access_modes
 from podwire.emulator.kube.apimachinery.kinds.core.validation.claims import validate_claim_spec
+from podwire.emulator.kube.apimachinery.kinds.statuses import amounts, default_phase
 from podwire.emulator.kube.apimachinery.kinds.storage.storageclass import KIND as STORAGE_CLASS
 from podwire.emulator.kube.apimachinery.objects import (
     add_finalizer,
@@ -153,5 +154,7 @@ KIND: Final = ResourceType(
         validate_update=_validate_update,
         admit_update=_admit_resize,
         return_deleted_object=True,
+        prepare_status=default_phase,
+        validate_status=amounts("capacity"),
     ),
 )

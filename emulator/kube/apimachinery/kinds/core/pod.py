@@ -9,6 +9,10 @@ from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.kinds.core import binding
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod
 from podwire.emulator.kube.apimachinery.kinds.core.podprinter import POD_PRINTER
+from podwire.emulator.kube.apimachinery.kinds.core.podstatus import (
+    prepare_pod_status,
+    validate_pod_status,
+)
 from podwire.emulator.kube.apimachinery.kinds.core.validation.podupdate import validate_pod_update
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_pod
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import (
@@ -151,6 +155,7 @@ def _selectable_fields(obj: Object) -> dict[str, Any]:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     return {
         "spec.nodeName": spec.get("nodeName"),
+        "spec.host": spec.get("nodeName"),
         "spec.restartPolicy": spec.get("restartPolicy"),
         "spec.schedulerName": spec.get("schedulerName"),
         "spec.serviceAccountName": spec.get("serviceAccountName"),
@@ -196,7 +201,9 @@ KIND: Final = ResourceType(
         validate_update=validate_pod_update,
         admit=admit_pod,
         has_generation=True,
-        status_metadata=("annotations", "labels", "finalizers"),
+        status_metadata=("annotations", "labels", "finalizers", "generateName"),
+        prepare_status=prepare_pod_status,
+        validate_status=validate_pod_status,
         selectable_fields=_selectable_fields,
         return_deleted_object=True,
         grace_period_s=_grace_period_s,

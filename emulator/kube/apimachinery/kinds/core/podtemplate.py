@@ -11,6 +11,7 @@ from podwire.emulator.kube.apimachinery.columns import (
     printer_of,
     template_columns,
 )
+from podwire.emulator.kube.apimachinery.kinds.workload import set_template_defaults
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 KIND: Final = ResourceType(
@@ -28,5 +29,9 @@ KIND: Final = ResourceType(
             cell=labels_at("template", "metadata", "labels"),
         ),
     ),
-    strategy=Strategy(return_deleted_object=True),
+    strategy=Strategy(
+        return_deleted_object=True,
+        set_defaults=set_template_defaults,
+        has_generation=True,
+    ),
 )

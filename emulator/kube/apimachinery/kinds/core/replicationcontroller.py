@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import SELECTOR, labels_at, printer_of
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.statuses import validate_replica_counts
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     REPLICA_COLUMNS,
-    have_no_replicas,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
@@ -59,11 +59,12 @@ KIND: Final = ResourceType(
     printer=printer_of(*REPLICA_COLUMNS, SELECTOR._replace(cell=labels_at("spec", "selector"))),
     strategy=Strategy(
         set_defaults=_set_defaults,
-        prepare_for_create=have_no_replicas,
         validate=_validate,
         advise=advise_template,
         has_generation=True,
         orphans_by_default=True,
         selectable_fields=lambda obj: {"status.replicas": dig(obj, "status", "replicas") or 0},
+        validate_status=validate_replica_counts,
+        zero_values={"status": {"replicas": 0}},
     ),
 )

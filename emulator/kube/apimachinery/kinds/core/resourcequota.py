@@ -9,6 +9,7 @@ from podwire.emulator.kube.apimachinery.kinds.core.validation.quotas import (
     validate_quota,
     validate_quota_update,
 )
+from podwire.emulator.kube.apimachinery.kinds.statuses import amounts
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
@@ -36,6 +37,10 @@ KIND: Final = ResourceType(
     schema="core.v1.ResourceQuota",
     printer=Printer((NAME, Column("Request", "Requests."), Column("Limit", "Limits."), AGE), _row),
     strategy=Strategy(
-        validate=validate_quota, validate_update=validate_quota_update, return_deleted_object=True
+        validate=validate_quota,
+        validate_update=validate_quota_update,
+        return_deleted_object=True,
+        validate_status=amounts("hard", "used"),
+        zero_values={"spec": {}},
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
     NAME,
@@ -22,7 +23,10 @@ from podwire.emulator.kube.apimachinery.kinds.core.validation.services import (
     validate_service,
     validate_update,
 )
-from podwire.emulator.kube.apimachinery.kinds.loadbalancer import ingress_addresses
+from podwire.emulator.kube.apimachinery.kinds.loadbalancer import (
+    ingress_addresses,
+    validate_ingress_points,
+)
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.names import dns1035_label
 from podwire.emulator.kube.apimachinery.objects import (
@@ -37,6 +41,7 @@ from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceTy
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
@@ -79,14 +84,27 @@ def _set_defaults(obj: Object) -> None:
         del spec["internalTrafficPolicy"]
     if kind == "LoadBalancer":
         set_default(spec, "allocateLoadBalancerNodePorts", True)
-    sub(sub(obj, "status"), "loadBalancer")
 
 
 def _prepare_for_update(new: Object, old: Object) -> None:
     _set_defaults(new)
     carry_over(new["spec"], old.get("spec") or {})
     if new["spec"]["type"] != "LoadBalancer":
-        new["status"]["loadBalancer"] = {}
+        sub(new, "status")["loadBalancer"] = {}
+
+
+def _prepare_status(new: Object, _old: Object, _now: float) -> None:
+    if dig(new, "spec", "type") == "LoadBalancer":
+        for point in items(new, "status", "loadBalancer", "ingress"):
+            if point.get("ip"):
+                set_default(point, "ipMode", "VIP")
+
+
+def _validate_status(new: Object, old: Object) -> list[FieldError]:
+    if dig(new, "spec", "type") != "LoadBalancer" and dig(new, "status", "loadBalancer", "ingress"):
+        text = "may only be used when `spec.type` is 'LoadBalancer'"
+        return [fe.forbidden("status.loadBalancer.ingress", text)]
+    return validate_ingress_points(new, old)
 
 
 def _row(obj: Object, now: float) -> list[Any]:
@@ -185,5 +203,9 @@ KIND: Final = ResourceType(
             "spec.clusterIP": dig(obj, "spec", "clusterIP"),
             "spec.type": dig(obj, "spec", "type"),
         },
+        allow_create_on_update=True,
+        prepare_status=_prepare_status,
+        validate_status=_validate_status,
+        zero_values={"status": {"loadBalancer": {}}},
     ),
 )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.kinds.core import event
 
@@ -34,9 +34,21 @@ def _from_core(obj: Object) -> Object:
     return out
 
 
+def _selectable_fields(obj: Object) -> dict[str, Any]:
+    fields = event.KIND.strategy.selectable_fields(obj)
+    del fields["source"]
+    renamed = (key.partition(".") for key in fields)
+    return {
+        _FIELDS.get(top, top) + dot + rest: fields[top + dot + rest] for top, dot, rest in renamed
+    }
+
+
 KIND: Final = event.KIND._replace(
     group="events.k8s.io",
     schema="events.v1.Event",
     to_storage=_to_core,
     from_storage=_from_core,
+    strategy=event.KIND.strategy._replace(
+        selectable_fields=_selectable_fields, allows_any_finalizer=False
+    ),
 )

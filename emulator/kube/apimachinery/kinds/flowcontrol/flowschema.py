@@ -14,6 +14,7 @@ from podwire.emulator.kube.apimachinery.columns import (
     none_if_empty,
 )
 from podwire.emulator.kube.apimachinery.kinds.flowcontrol.advice import advise
+from podwire.emulator.kube.apimachinery.kinds.statuses import validate_condition_types
 from podwire.emulator.kube.apimachinery.names import dns1123_label, dns1123_subdomain
 from podwire.emulator.kube.apimachinery.objects import (
     dig,
@@ -168,6 +169,11 @@ KIND: Final = ResourceType(
         _row,
     ),
     strategy=Strategy(
-        set_defaults=_set_defaults, validate=_validate, advise=advise, has_generation=True
+        set_defaults=_set_defaults,
+        validate=_validate,
+        advise=advise,
+        has_generation=True,
+        status_metadata=(),
+        validate_status=validate_condition_types,
     ),
 )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.kinds.flowcontrol.advice import advise
+from podwire.emulator.kube.apimachinery.kinds.statuses import validate_condition_types
 from podwire.emulator.kube.apimachinery.objects import (
     dig,
     name_of,
@@ -118,6 +119,11 @@ KIND: Final = ResourceType(
         _row,
     ),
     strategy=Strategy(
-        set_defaults=_set_defaults, validate=_validate, advise=advise, has_generation=True
+        set_defaults=_set_defaults,
+        validate=_validate,
+        advise=advise,
+        has_generation=True,
+        status_metadata=(),
+        validate_status=validate_condition_types,
     ),
 )

@@ -13,10 +13,13 @@ from podwire.emulator.kube.apimachinery.columns import (
     age_of,
     none_if_empty,
 )
-from podwire.emulator.kube.apimachinery.kinds.loadbalancer import ingress_addresses
+from podwire.emulator.kube.apimachinery.kinds.loadbalancer import (
+    ingress_addresses,
+    validate_ingress_points,
+)
 from podwire.emulator.kube.apimachinery.kinds.networking.ingressclass import KIND as INGRESS_CLASS
 from podwire.emulator.kube.apimachinery.kinds.networking.ingressvalidation import validate_ingress
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, omit_empty, sub
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, omit_empty
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -38,7 +41,6 @@ def _set_defaults(obj: Object) -> None:
     for backend in (dig(obj, "spec", "defaultBackend"), *(path.get("backend") for path in paths)):
         if (resource := dig(backend, "resource")) is not None:
             resource.setdefault("apiGroup", None)
-    sub(sub(obj, "status"), "loadBalancer")
 
 
 def _validate_create(obj: Object) -> list[FieldError]:
@@ -127,5 +129,7 @@ KIND: Final = ResourceType(
         validate_create=_validate_create,
         admit=_admit,
         has_generation=True,
+        validate_status=validate_ingress_points,
+        zero_values={"status": {"loadBalancer": {}}},
     ),
 )

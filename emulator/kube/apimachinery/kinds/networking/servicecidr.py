@@ -84,6 +84,10 @@ KIND: Final = ResourceType(
         AGE,
     ),
     strategy=Strategy(
-        validate=_validate, advise=_advise, validate_update=_validate_update, immortal=(DEFAULT,)
+        validate=_validate,
+        advise=_advise,
+        validate_update=_validate_update,
+        immortal=(DEFAULT,),
+        status_metadata=("generateName",),
     ),
 )

@@ -31,6 +31,10 @@ KIND: Final = ResourceType(
         AGE,
     ),
     strategy=Strategy(
-        validate=_validate, immutable=(Immutable("handler"),), allow_unconditional_update=False
+        validate=_validate,
+        immutable=(Immutable("handler"),),
+        allow_unconditional_update=False,
+        allow_create_on_update=True,
+        allows_any_finalizer=True,
     ),
 )

@@ -8,6 +8,7 @@ from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of, number
 from podwire.emulator.kube.apimachinery.kinds.amounts import check_count_or_share, check_share
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
+from podwire.emulator.kube.apimachinery.kinds.statuses import counts, validate_conditions
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _POLICIES: Final = ("AlwaysAllow", "IfHealthyBudget")
+
+_COUNTS: Final = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
 
 
 def _validate(obj: Object) -> list[FieldError]:
@@ -35,9 +38,8 @@ def _validate(obj: Object) -> list[FieldError]:
     return out
 
 
-def _prepare_for_create(obj: Object) -> None:
-    counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
-    obj["status"] = dict.fromkeys(counts, 0)
+def _validate_status(new: Object, old: Object) -> list[FieldError]:
+    return counts(*_COUNTS)(new, old) + validate_conditions(new, old)
 
 
 def _row(obj: Object, now: float) -> list[Any]:
@@ -70,9 +72,11 @@ KIND: Final = ResourceType(
         _row,
     ),
     strategy=Strategy(
-        prepare_for_create=_prepare_for_create,
         validate=_validate,
         has_generation=True,
         allow_unconditional_update=False,
+        validate_status=_validate_status,
+        zero_values={"spec": {}, "status": dict.fromkeys(_COUNTS, 0)},
+        allows_any_finalizer=True,
     ),
 )

@@ -105,5 +105,6 @@ KIND: Final = ResourceType(
         immutable=(Immutable("preemptionPolicy"),),
         admit=_admit,
         has_generation=True,
+        zero_values={"value": 0},
     ),
 )

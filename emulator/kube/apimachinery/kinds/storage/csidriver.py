@@ -5,11 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.objects import items, name_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
+
+
+def _set_defaults(obj: Object) -> None:
+    spec = sub(obj, "spec")
+    set_default(spec, "attachRequired", True)
+    for key in ("podInfoOnMount", "storageCapacity", "requiresRepublish", "seLinuxMount"):
+        set_default(spec, key, False)
+    set_default(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType")
+    if not spec.get("volumeLifecycleModes"):
+        spec["volumeLifecycleModes"] = ["Persistent"]
 
 
 def _row(obj: Object, now: float) -> list[Any]:
@@ -43,5 +53,9 @@ KIND: Final = ResourceType(
         ),
         _row,
     ),
-    strategy=Strategy(return_deleted_object=True, allow_unconditional_update=False),
+    strategy=Strategy(
+        return_deleted_object=True,
+        allow_unconditional_update=False,
+        set_defaults=_set_defaults,
+    ),
 )

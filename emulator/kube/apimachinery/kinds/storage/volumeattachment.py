@@ -38,6 +38,9 @@ KIND: Final = ResourceType(
         AGE,
     ),
     strategy=Strategy(
-        return_deleted_object=True, status_metadata=(), allow_unconditional_update=False
+        return_deleted_object=True,
+        status_metadata=("generateName",),
+        allow_unconditional_update=False,
+        zero_values={"status": {"attached": False}},
     ),
 )

@@ -175,7 +175,8 @@ def test_names_and_labels_are_checked() -> None:
 def test_only_a_node_is_created_with_its_status() -> None:
     status = {"nodeInfo": {"kubeletVersion": "v1.30.0"}}
     node = {"metadata": {"name": "n"}, "status": status}
-    assert created(REGISTRY.get("", "v1", "nodes"), node)["status"] == status
+    info = created(REGISTRY.get("", "v1", "nodes"), node)["status"]["nodeInfo"]
+    assert (info["kubeletVersion"], info["osImage"]) == ("v1.30.0", "")
     given = {**pod(), "status": {"phase": "Running"}}
     assert created(PODS, given)["status"]["phase"] == "Pending"
 
@@ -199,7 +200,7 @@ def test_only_spec_changes_increment_the_generation() -> None:
     [
         ("ingresses", {"annotations": {"a": "1"}, "labels": {"a": "1"}}),
         ("deployments", {"annotations": {"a": "1"}}),
-        ("customresourcedefinitions", {}),
+        ("flowschemas", {}),
     ],
 )
 def test_what_of_the_metadata_is_written_with_a_status(plural: str, written: Any) -> None:
@@ -222,11 +223,19 @@ def test_what_of_the_metadata_is_written_with_a_status(plural: str, written: Any
 def test_an_update_may_reuse_the_new_object_but_never_changes_the_old_one() -> None:
     old = created(PODS, pod())
     before = copy_json(old)
-    status = {"phase": "Running", "reason": None, "conditions": [{"lastProbeTime": None}]}
+    status = {
+        "phase": "Running",
+        "reason": None,
+        "conditions": [{"type": "Ready", "lastProbeTime": None}],
+    }
     new = {**old, "status": status}
     out = lifecycle.prepare_update(PODS, new, old, subresource="status", is_given=True)
     assert out["status"] is status
-    assert status == {"phase": "Running", "conditions": [{"lastProbeTime": None}]}
+    assert status == {
+        "phase": "Running",
+        "qosClass": "BestEffort",
+        "conditions": [{"type": "Ready", "lastProbeTime": None}],
+    }
     out["metadata"]["name"] = "other"
     new = {**old, "metadata": {**copy_json(old["metadata"]), "labels": {"a": "b", "c": None}}}
     out = lifecycle.prepare_update(PODS, new, old, is_given=True)
