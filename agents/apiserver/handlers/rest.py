@@ -72,7 +72,7 @@ class Rest:
     async def serve(self, call: Call, route: Route) -> web.StreamResponse:
         """Serve an authorized request; raises StatusError."""
         _check_route(call, route)
-        if call.subresource == "log" and "text/plain" not in call.accept:
+        if call.subresource == "log":
             accepted(call.accept)
         if call.subresource in CONNECTIONS:
             from podwire.agents.apiserver.proxy import httpproxy, pods

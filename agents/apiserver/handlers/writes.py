@@ -136,6 +136,11 @@ class Write:
         sub(manifest, "metadata").setdefault("name", call.name)
         check_identity(call.resource, manifest, call.namespace, call.name)
         if (part := call.part) and part.show and part.store:
+            if not call.resource.schema:
+                raise errors.bad_request(
+                    f"Kubernetes cannot apply to the {part.name} of a custom resource; "
+                    "use a merge patch"
+                )
             identity = ("name", "uid", "resourceVersion")
             metadata = {
                 key: value for key, value in manifest["metadata"].items() if key in identity
