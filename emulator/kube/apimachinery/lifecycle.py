@@ -106,9 +106,10 @@ def prepare_create(
         meta["name"] = generate_name(meta["generateName"], rng)
     meta["uid"] = new_uid(rng)
     meta["creationTimestamp"] = rfc3339(now)
-    meta.pop("generation", None)
     if strategy.has_generation:
         meta["generation"] = 1
+    elif not meta.get("generation"):  # The other kinds keep the client's.
+        meta.pop("generation", None)
     obj["kind"], obj["apiVersion"] = resource.kind, resource.group_version
     if resource.subresource("status") is not None and not resource.strategy.has_first_status:
         obj.pop("status", None)

@@ -242,6 +242,13 @@ def check_annotations(annotations: Any, field: str) -> list[FieldError]:
     return out
 
 
+def standard_finalizer(name: str) -> list[str]:
+    """What is wrong with a finalizer that must be standard or have a domain."""
+    if "/" in name or name in _FINALIZERS:
+        return []
+    return ["name is neither a standard finalizer name nor is it fully qualified"]
+
+
 def _check_owner(owner: Object) -> list[FieldError]:
     where, api_version = "metadata.ownerReferences", str(owner.get("apiVersion") or "")
     out = [
@@ -281,6 +288,8 @@ def check_metadata(
                 fe.invalid("metadata.namespace", meta["namespace"], t)
                 for t in dns1123_label(meta["namespace"])
             ]
+    if isinstance(generation := meta.get("generation"), int) and generation < 0:
+        out.append(fe.invalid("metadata.generation", generation, fe.NEGATIVE))
     out += check_labels(meta.get("labels"), "metadata.labels")
     out += check_annotations(meta.get("annotations"), "metadata.annotations")
     for owner in owners:
@@ -296,7 +305,6 @@ def check_metadata(
         out.append(fe.invalid("metadata.ownerReferences", shown, text))
     for i, finalizer in enumerate(finalizers):
         out += fe.checked("metadata.finalizers", finalizer, qualified_name)
-        if is_builtin and "/" not in finalizer and finalizer not in _FINALIZERS:
-            text = "name is neither a standard finalizer name nor is it fully qualified"
-            out.append(fe.invalid(f"metadata.finalizers[{i}]", finalizer, text))
+        if is_builtin:
+            out += fe.checked(f"metadata.finalizers[{i}]", finalizer, standard_finalizer)
     return out

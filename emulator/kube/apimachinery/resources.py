@@ -62,7 +62,11 @@ ALL_VERBS: Final = (
 )  # fmt: skip
 CREATE_ONLY: Final = ("create",)
 READ_WRITE: Final = ("get", "patch", "update")
-STATUS_METADATA: Final = ("annotations", "labels", "finalizers", "ownerReferences", "generateName")
+# What a write to the status of most kinds takes from the request; a changed deletion is invalid.
+STATUS_METADATA: Final = (
+    "annotations", "labels", "finalizers", "ownerReferences", "generateName",
+    "deletionTimestamp", "deletionGracePeriodSeconds",
+)  # fmt: skip
 # The category behind ``kubectl get all``.
 ALL: Final = ("all",)
 
@@ -103,6 +107,11 @@ class Subresource(NamedTuple):
 
 # Its ``store`` depends on the kind's strategy, and is in ``lifecycle.py``.
 STATUS: Final = Subresource("status", READ_WRITE)
+
+
+def status_metadata_without(*keys: str) -> tuple[str, ...]:
+    """Return the ``status_metadata`` of a kind that resets some members."""
+    return tuple(key for key in STATUS_METADATA if key not in keys)
 
 
 def proxy(kind: str) -> Subresource:

@@ -32,7 +32,13 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_selected_template,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
-from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.resources import (
+    ALL,
+    STATUS,
+    ResourceType,
+    Strategy,
+    status_metadata_without,
+)
 from podwire.emulator.kube.apimachinery.scale import SCALE
 
 if TYPE_CHECKING:
@@ -138,7 +144,7 @@ KIND: Final = ResourceType(
         immutable=(IMMUTABLE_SELECTOR,),
         has_generation=True,
         counts_annotations=True,
-        status_metadata=("annotations", "finalizers", "ownerReferences", "generateName"),
+        status_metadata=status_metadata_without("labels"),
         validate_status=counts(
             "replicas",
             "observedGeneration",

@@ -5,9 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
-from podwire.emulator.kube.apimachinery.names import dns1123_label
-from podwire.emulator.kube.apimachinery.objects import dig, items, sub
+from podwire.emulator.kube.apimachinery.names import (
+    dns1123_label,
+    qualified_name,
+    standard_finalizer,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, Subresource
 
 if TYPE_CHECKING:
@@ -36,9 +41,20 @@ def _prepare_for_update(new: Object, old: Object) -> None:
     new["spec"] = _spec_of(old)
 
 
+def _validate(obj: Object) -> list[FieldError]:
+    return [
+        fe.invalid(f"spec.finalizers[{i}]", name, text)
+        for i, name in enumerate(items(obj, "spec", "finalizers"))
+        for text in qualified_name(name) + standard_finalizer(name)
+    ]
+
+
 def _finalize(new: Object, old: Object) -> Object:
     """``/finalize`` writes everything but the status, including ``spec.finalizers``."""
     out = {**new, "spec": _spec_of(new), "status": old["status"]}
+    kept = items(old, "spec", "finalizers")
+    if found := [error for error in _validate(out) if error.value not in kept]:
+        raise errors.invalid(KIND.kind, KIND.group, name_of(old), found)
     _set_defaults(out)
     return out
 
@@ -85,5 +101,6 @@ KIND: Final = ResourceType(
         selectable_fields=lambda obj: {"status.phase": dig(obj, "status", "phase")},
         prepare_status=_prepare_status,
         validate_status=_validate_status,
+        validate=_validate,
     ),
 )

@@ -41,6 +41,7 @@ from podwire.emulator.kube.apimachinery.resources import (
     Strategy,
     Subresource,
     proxy,
+    status_metadata_without,
 )
 
 if TYPE_CHECKING:
@@ -56,12 +57,11 @@ _LONG_SPEC: Final = 8 * 1024
 
 def evicted_after(kind: ResourceType, seconds: int) -> ResourceType:
     """The kind with another time before pods leave a node that is not ready."""
-    defaults = functools.partial(_set_defaults, toleration_s=seconds)
-    return kind._replace(strategy=kind.strategy._replace(set_defaults=defaults))
+    begin = functools.partial(_add_admitted_fields, toleration_s=seconds)
+    return kind._replace(strategy=kind.strategy._replace(begin=begin))
 
 
-def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> None:
-    """Also what the default admission plug-ins add without looking at other objects."""
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_pod_spec_defaults(spec)
     normalize_network(spec)
@@ -76,6 +76,13 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
     if spec["terminationGracePeriodSeconds"] < 0:
         spec["terminationGracePeriodSeconds"] = 1
     set_default(spec, "enableServiceLinks", True)
+
+
+def _add_admitted_fields(
+    obj: Object, _: Object | None, toleration_s: int = EVICTION_TOLERATION_S
+) -> list[FieldError]:
+    """Add what the default admission plug-ins do without a lookup; the author does not own it."""
+    spec = obj["spec"]
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = "default"
     set_default(spec, "preemptionPolicy", "PreemptLowerPriority")
@@ -95,6 +102,7 @@ def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> Non
                 }
             )
     spec["tolerations"] = tolerations
+    return []
 
 
 def _prepare_for_create(obj: Object) -> None:
@@ -195,13 +203,14 @@ KIND: Final = ResourceType(
         caches_writes=True,
         set_defaults=_set_defaults,
         prepare_for_create=_prepare_for_create,
+        begin=_add_admitted_fields,
         validate=_validate,
         advise=advise_pod,
         validate_create=_validate_create,
         validate_update=validate_pod_update,
         admit=admit_pod,
         has_generation=True,
-        status_metadata=("annotations", "labels", "finalizers", "generateName"),
+        status_metadata=status_metadata_without("ownerReferences", "deletionTimestamp"),
         prepare_status=prepare_pod_status,
         validate_status=validate_pod_status,
         selectable_fields=_selectable_fields,

@@ -67,7 +67,7 @@ def test_names_are_generated_and_identity_is_the_servers() -> None:
         r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-.{12}", meta["uid"]
     )
     assert meta["creationTimestamp"] == "1970-01-12T13:46:40Z"
-    assert "generation" not in meta
+    assert meta["generation"] == 9  # This kind does not count them.
     assert "selfLink" not in meta
 
 

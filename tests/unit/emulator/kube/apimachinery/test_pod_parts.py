@@ -157,5 +157,6 @@ def test_a_stored_pod_with_a_short_token_can_still_be_updated() -> None:
     spec = {"containers": [{"name": "c", "image": "nginx"}], "volumes": token_volumes(60)}
     stored = {"metadata": metadata, "spec": spec}
     POD.strategy.set_defaults(stored)
+    POD.strategy.begin(stored, None)
     labeled = {**stored, "metadata": {**metadata, "labels": {"a": "b"}}}
     assert prepare_update(POD, labeled, stored)["metadata"]["labels"] == {"a": "b"}

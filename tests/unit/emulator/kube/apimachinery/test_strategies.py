@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import random
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from podwire.emulator.kube.apimachinery.fieldselector import selectable_fields
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import Object, copy_json
 from podwire.emulator.kube.apimachinery.status import StatusError
+from tests.support.builders import pod
 
 KINDS = {kind.group_resource: kind for kind in load_kinds()}
 CSR = "certificatesigningrequests.certificates.k8s.io"
@@ -213,3 +215,31 @@ def test_an_invalid_owner_is_reported_without_its_index(change: Object, field: s
     new = {"metadata": old["metadata"] | {"ownerReferences": [owner]}}
     with pytest.raises(StatusError, match=f"metadata.ownerReferences{field}: Invalid"):
         lifecycle.prepare_update(KINDS["configmaps"], new, old)
+
+
+def test_a_namespaces_new_finalizer_needs_a_domain() -> None:
+    old = {"metadata": {"name": "a"}, "spec": {"finalizers": ["stored"]}, "status": {}}
+    new = old | {"spec": {"finalizers": ["stored", "plain"]}}
+    with pytest.raises(StatusError, match=r"invalid: spec.finalizers\[1\]"):
+        lifecycle.prepare_update(KINDS["namespaces"], new, old, subresource="finalize")
+
+
+def test_a_status_write_cannot_start_a_deletion() -> None:
+    old = {"metadata": {"name": "a"}, "status": {}}
+    new = {"metadata": {"name": "a", "deletionTimestamp": NOW}}
+    with pytest.raises(StatusError, match=r"metadata\.deletionTimestamp: .* immutable"):
+        lifecycle.prepare_update(KINDS["nodes"], new, old, subresource="status")
+
+
+def test_the_author_of_a_pod_does_not_own_what_admission_adds() -> None:
+    obj, owned = pod(), set[str]()
+    lifecycle.prepare_create(
+        KINDS["pods"],
+        obj,
+        namespace="default",
+        now=0,
+        rng=random.Random(1),
+        track=lambda: owned.update(obj["spec"]),
+    )
+    added = {"tolerations", "preemptionPolicy", "serviceAccount", "serviceAccountName"}
+    assert obj["spec"].keys() - owned == added
