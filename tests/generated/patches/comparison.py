@@ -29,7 +29,7 @@ _CHOSEN_BY_SERVER: Final = ("uid", "resourceVersion", "creationTimestamp", "gene
 # fields of a spec, and Podwire afterwards.
 _OWNED_DIFFERENTLY: Final = {
     "Pod": ("preemptionPolicy", "serviceAccount", "serviceAccountName", "tolerations"),
-    "Service": ("externalTrafficPolicy",),
+    "Service": ("clusterIP", "clusterIPs", "externalTrafficPolicy", "ipFamilies", "ipFamilyPolicy"),
 }
 
 
@@ -121,7 +121,7 @@ def _without_empty(value: Any) -> Any:
 def _has_repetitions(metadata: Obj) -> bool:
     """Kubernetes drops a repeated owner, and a patch shuffles repeated finalizers."""
     lists = (metadata.get(key, ()) for key in ("ownerReferences", "finalizers"))
-    return any(len({*map(str, each)}) < len(each) for each in lists)
+    return any(each.count(item) > 1 for each in lists for item in each)
 
 
 def _bare(obj: Obj) -> Obj:
@@ -177,8 +177,8 @@ def compare(servers: Servers, seed: int, prefix: str = "seed") -> Outcome:
                 return Outcome(
                     count, [context, *problems, messages, f"before: {json.dumps(before)}"]
                 )
-            if not wanted["object"].get("managers"):
-                break  # Podwire records the next update of an object without managers
+            if not wanted["object"]:
+                break
             if _has_repetitions(ours.obj["metadata"]):
                 break
             is_same = not any(

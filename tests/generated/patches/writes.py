@@ -161,6 +161,9 @@ def next_write(rng: random.Random, kind: Kind, live: Obj, *, is_identical: bool)
     media_type = rng.choice(
         (APPLY, APPLY, APPLY, APPLY, STRATEGIC, STRATEGIC, MERGE, JSON_PATCH, JSON)
     )
+    is_tracked = "managedFields" in live["metadata"]
+    if not is_tracked:
+        media_type = APPLY  # only Podwire would record an update, or who had the other fields
     is_custom = "." in kind.api_version
     is_literal = media_type == JSON_PATCH or (media_type == JSON and kind.mutable is not None)
     if (media_type == STRATEGIC and is_custom) or (is_literal and not is_identical):
@@ -169,11 +172,11 @@ def next_write(rng: random.Random, kind: Kind, live: Obj, *, is_identical: bool)
         query += "&force=true"
     # Kubernetes fails with a 500 on most applies to the scale of a custom resource.
     scalable = (MERGE,) if is_custom else (APPLY, MERGE)
-    if kind.status is not None and rng.random() < 0.2:
+    if kind.status is not None and (is_tracked or not is_custom) and rng.random() < 0.2:
         body["status"], subresource = copy.deepcopy(kind.status(rng)), "status"
         # What a write of the status does to metadata is not a matter of patches.
         body["metadata"] = {"name": name}
-    elif kind.has_scale and media_type in scalable and rng.random() < 0.15:
+    elif kind.has_scale and is_tracked and media_type in scalable and rng.random() < 0.15:
         # If the count stays the same, Kubernetes may list its owner twice.
         count = rng.choice([n for n in range(4) if n != live.get("spec", {}).get("replicas")])
         scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": name}}
@@ -189,7 +192,8 @@ def next_write(rng: random.Random, kind: Kind, live: Obj, *, is_identical: bool)
     _thin(
         rng, body, rng.choice((0, 0.05, 0.3)), has_nulls=media_type != APPLY or rng.random() < 0.3
     )
-    if rng.random() < 0.08:
+    # Kubernetes loses all managers if the ignored spec of a status write does not fit the schema.
+    if rng.random() < 0.08 and not (is_custom and subresource):
         _spoil(rng, body)
     elif media_type == STRATEGIC:
         _add_directives(rng, body)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.objects import dig, dump_json, sub
+from podwire.emulator.kube.apimachinery.objects import dig, sub
 from podwire.emulator.kube.apimachinery.patch import typed
 from podwire.emulator.kube.apimachinery.patch.fieldset import difference, union
 from podwire.emulator.kube.apimachinery.patch.fieldtypes import misfit
@@ -47,5 +47,6 @@ def follow(out: Object, manifest: Object) -> None:
     meta = dict(manifest.get("metadata") or {})
     if meta.get("annotations"):
         meta["annotations"] = {k: v for k, v in meta["annotations"].items() if k != ANNOTATION}
-    text = dump_json({**manifest, "metadata": meta})
-    sub(sub(out, "metadata"), "annotations")[ANNOTATION] = f"{text.decode()}\n"
+    applied = {**manifest, "metadata": meta}
+    text = json.dumps(applied, separators=(",", ":"), sort_keys=True, ensure_ascii=False)
+    sub(sub(out, "metadata"), "annotations")[ANNOTATION] = f"{text}\n"

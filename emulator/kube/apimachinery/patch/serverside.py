@@ -50,11 +50,7 @@ def _ownable(fields: Fields, resource: ResourceType, subresource: str) -> Fields
     metadata = {k: v for k, v in metadata.items() if k != SELF and k[2:] not in _UNOWNED}
     if subresource == "status":
         ignored.add("f:spec")
-        writable = resource.strategy.status_metadata
-        if "labels" not in writable:
-            metadata.pop("f:labels", None)
-        if not writable:
-            metadata.clear()
+        metadata = {k: v for k, v in metadata.items() if k[2:] in resource.strategy.status_metadata}
     elif "f:status" in fields and resource.subresource("status") is not None:
         ignored.add("f:status")
     out = {key: node for key, node in fields.items() if key not in ignored}
@@ -144,8 +140,10 @@ def apply(
     type_, subresource = type_of(resource.schema, shapes), manager.subresource
     _check_manifest(resource, manifest, type_)
     live = live or {}
-    owners = managers.stored(live) or _taken_over(resource, live, type_, now, subresource)
-    wanted = _ownable(typed.applied_fields(manifest, type_), resource, subresource)
+    part = "" if subresource == "scale" else subresource
+    owners = managers.stored(live) or _taken_over(resource, live, type_, now, part)
+    named = typed.applied_fields(manifest, type_)
+    wanted = _ownable(named, resource, subresource)
     if subresource == "scale" and _is_nonzero(wanted, live) and not _has_owner(wanted, owners):
         first = Manager(BEFORE_FIRST_APPLY, "Update", resource.group_version, subresource)
         owners[first] = managers.entry(first, wanted, None)
@@ -159,7 +157,7 @@ def apply(
         merged = _pruned(merged, last, owned, type_)
     changed, removed = typed.compare(live, merged, type_, is_applied=True)
     # Upstream would not have stored these empty values, so the apply adds them.
-    omitted = fieldset.intersection(typed.omitted_fields(live, type_), wanted)
+    omitted = fieldset.intersection(typed.omitted_fields(live, type_), named)
     changed = _ownable(union(changed, omitted), resource, subresource)
     removed = _ownable(removed, resource, subresource)
     if not force:
