@@ -45,7 +45,7 @@ async def delete_all(
     for entry in entries:
         try:
             place = namespace_of(entry.obj), name_of(entry.obj)
-            await objects.delete(call.resource, *place, options, info)
+            await objects.delete(call.resource, *place, options, info, is_listed=True)
         except errors.StatusError as error:
             if error.code != 404:
                 raise

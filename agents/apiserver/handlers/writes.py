@@ -141,6 +141,7 @@ class Write:
                     f"Kubernetes cannot apply to the {part.name} of a custom resource; "
                     "use a merge patch"
                 )
+            bodies.check_fields(copy_json(manifest), call.body_type, "Strict")
             identity = ("name", "uid", "resourceVersion")
             metadata = {
                 key: value for key, value in manifest["metadata"].items() if key in identity

@@ -94,11 +94,7 @@ class Call(NamedTuple):
         wanted = accepted(
             self.accept, kinds=ALL_KINDS if has_table else METADATA_KINDS, stream=stream
         )
-        if (
-            not stream
-            and wanted.kind.startswith("Partial")
-            and wanted.kind.endswith("List") != is_list
-        ):
+        if wanted.kind.startswith("Partial") and wanted.kind.endswith("List") != is_list:
             what = "a list" if is_list else "not a list"
             text = f"you requested {wanted.kind}, but the requested object is {what}"
             raise StatusError(406, "NotAcceptable", text)

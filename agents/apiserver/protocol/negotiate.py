@@ -33,7 +33,7 @@ _INTERACTIVE_AGENTS: Final = ("curl", "Wget")
 # Indented JSON is written by a slow encoder: in a thread, and not for long lists.
 _QUICK_BYTES: Final = 32 * 1024
 _MAX_INDENTED_BYTES: Final = 1024 * 1024
-_ANY = ("*/*", "")
+_ANY = ("*/*", "application/*", "")
 
 
 class Accepted(NamedTuple):

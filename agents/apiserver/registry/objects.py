@@ -362,8 +362,13 @@ class Objects(Lister):
         name: str,
         options: DeleteOptions,
         request_info: RequestInfo | None = None,
+        *,
+        is_listed: bool = False,
     ) -> tuple[Object, bool]:
-        """Delete an object, or begin its deletion; return it and whether it is deleted."""
+        """Delete an object, or begin its deletion; return it and whether it is deleted.
+
+        One that ``is_listed`` is deleted together with its collection.
+        """
         if name in resource.strategy.immortal:
             why = f"this {resource.singular} may not be deleted"
             raise errors.forbidden(resource.plural, resource.group, name, why)
@@ -375,8 +380,12 @@ class Objects(Lister):
                 "DELETE", resource, "", namespace, name, None, shown, request_info
             )
             await control.mutate(request)
-            effective = request_info._replace(options=with_grace_period(resource, shown, options))
-            await control.validate(request._replace(request_info=effective))
+            plan = plan_delete(resource, shown, options, self.now())
+            if plan.obj is not shown or not shown["metadata"].get("deletionGracePeriodSeconds"):
+                # As upstream, plug-ins see the effective grace period only of a single object.
+                told = options if is_listed else with_grace_period(resource, shown, options)
+                info = request_info._replace(options=told)
+                await control.validate(request._replace(request_info=info))
         for _ in range(PATCH_RETRIES):
             old = await self.current(resource, namespace, name)
             if request_info is not None and (run := run_of(request_info.user.groups)):

@@ -96,7 +96,7 @@ AGE: Final = Column(
     cell=age_of,
 )
 CREATED_AT: Final = Column(
-    "Created At", AGE.description, cell=text_at("metadata", "creationTimestamp")
+    "Created At", AGE.description, "date", cell=text_at("metadata", "creationTimestamp")
 )
 NAME_AND_AGE: Final = printer_of(NAME, AGE)
 NAME_AND_CREATION: Final = printer_of(NAME, CREATED_AT)

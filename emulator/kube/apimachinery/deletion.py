@@ -32,6 +32,8 @@ def with_grace_period(resource: ResourceType, old: Object, options: DeleteOption
     """Return the options with the grace period that applies, if the kind has one."""
     if (period_s := resource.strategy.grace_period_s) is None:
         return options
+    if old["metadata"].get("deletionGracePeriodSeconds") == 0:  # it waits only for finalizers
+        return options
     return replace(options, grace_period_seconds=period_s(old, options.grace_period_seconds))
 
 

@@ -202,23 +202,20 @@ def prepare_update(
         if part.show is None:
             return new
     _check_version(resource, new, old)
-    if uid not in (None, had.get("uid")):
-        found = [fe.invalid("metadata.uid", uid, fe.IMMUTABLE)]
-        raise errors.invalid(resource.kind, resource.group, name_of(old), found)
     if subresource == "status":
         # The rest stays as it is.
         new = {member: new[member] for member in ("metadata", "status") if member in new}
     out = _with_identity(resource, new, old, is_given=is_given)
     is_ordinary = part is None or part.show is not None
-    if part is None or is_ordinary:
+    if is_ordinary:
         _prepare_ordinary(resource, out, old)
-    elif part.store is not None:
+    elif part is not None and part.store is not None:
         out = part.store(out, old)
     else:
         out = _store_status(resource, out, old)
-    found = []
+    found = [] if uid in (None, had.get("uid")) else [fe.invalid("metadata.uid", uid, fe.IMMUTABLE)]
     if (meta := out["metadata"]) != had:
-        found = _check_metadata(resource, out) + _new_finalizers(meta, had)
+        found += _check_metadata(resource, out) + _new_finalizers(meta, had)
         changed = (key for key in _OF_DELETIONS if meta.get(key) != had.get(key))
         found += [fe.invalid(f"metadata.{key}", meta[key], fe.IMMUTABLE) for key in changed]
     if is_ordinary or strategy.has_schema:

@@ -7,6 +7,7 @@ becomes one for each of its versions.
 
 from __future__ import annotations
 
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.columns import NAME_AND_AGE
@@ -16,7 +17,7 @@ from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
     from typing import Protocol
 
     from podwire.emulator.kube.apimachinery.columns import Printer
@@ -216,6 +217,8 @@ class Strategy(NamedTuple):
     counts_annotations: bool = False
     # Members of metadata that a write to ``/status`` may change.
     status_metadata: tuple[str, ...] = STATUS_METADATA
+    # By subresource, "" for none: the path of a field that no manager of such a write owns.
+    unowned: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     # (new, old, now): completes a written status.  The spec of ``new`` is that of ``old``.
     prepare_status: Callable[[Object, Object, float], None] = _nothing
     # (new, old): validates a written status.  An error that the stored one has, too, is ignored.

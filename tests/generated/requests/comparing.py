@@ -26,6 +26,7 @@ _HOLDER: Final = re.compile(
 )
 # If one of these differs in an answer, so does the rest.
 _DECISIVE: Final = (".events.sequence", ".body.kind", ".type")
+_VERSION: Final = ".metadata.resourceVersion"
 _OWNERS: Final = re.compile(r"(?<=\.managedFields).*")
 _VARIABLE: Final = re.compile(r'"[^"]*"|\S*\d\S*')
 
@@ -63,10 +64,12 @@ def _object_places(ours: Any, real: Any) -> Iterator[tuple[str, _Place]]:
             yield key, place
 
 
-def _difference(category: str, subject: str, where: str, place: _Place) -> Difference:
+def _difference(
+    category: str, subject: str, where: str, place: _Place, note: str = ""
+) -> Difference:
     path = re.sub(r"\[\d+]", "[]", _OWNERS.sub("", place.path)) or "the object"
     shape = "lacks" if place.ours is _ABSENT else "adds" if place.real is _ABSENT else "differs in"
-    detail = f"{where}{place.path}: ours {place.ours}, real {place.real}"
+    detail = f"{where}{place.path}: ours {place.ours}, real {place.real}{note}"
     return Difference(category, f"{subject}: ours {shape} {path}", detail)
 
 
@@ -120,8 +123,17 @@ def compare(case: Case, tag: str, ours: Outcome, real: Outcome) -> list[Differen
     after = list(_object_places(*(names.value(each.after) for names, each in sides)))
     if real.answer.status in _LATE_REFUSALS and ours.after == ours.before:
         after = []
+    new = [(key, at) for key, at in after if is_new(at)]
+    # Any other difference of an object explains that of its version.
+    changed = {key for key, at in new if at.path != _VERSION}
+    note = ""
+    if is_refusal(ours.answer) and is_refusal(real.answer):
+        is_406 = ours.answer.status == real.answer.status == HTTPStatus.NOT_ACCEPTABLE
+        note = " (both 406)" if is_406 else " (both refused)"
     found += [
-        _difference("effect", case.action, f"after: {key} ", at) for key, at in after if is_new(at)
+        _difference("effect", case.action, f"after: {key} ", at, note)
+        for key, at in new
+        if at.path != _VERSION or key not in changed
     ]
     if codes or ours.answer.status != real.answer.status or not is_comparable(real.answer):
         return found
@@ -137,5 +149,7 @@ def compare(case: Case, tag: str, ours: Outcome, real: Outcome) -> list[Differen
         inner = place._replace(path=_HOLDER.sub("", place.path))
         if is_new(inner):
             why = f" ({_gist(real.answer)})" if place.path.startswith(".refusal") else ""
-            found.append(_difference(category, f"{case.action} answer{why}", "answer: ", inner))
+            found.append(
+                _difference(category, f"{case.action} answer{why}", "answer: ", inner, note)
+            )
     return found

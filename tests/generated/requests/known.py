@@ -1,16 +1,70 @@
-"""The differences from kube-apiserver that the built-in API server keeps, with their reasons."""
+"""The differences from kube-apiserver that the built-in API server keeps, with their reasons.
+
+docs/features.md names each of them for users.
+"""
 
 from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, Final
 
+from tests.generated.differential.known import Known
+
 if TYPE_CHECKING:
-    from tests.generated.differential.known import Known
     from tests.generated.requests.comparing import Difference
 
 # A pattern is searched in a difference's signature and detail, which " | " separates.
-KNOWN: Final[tuple[Known, ...]] = ()
+KNOWN: Final = (
+    Known(r"^\S+ /resize: ours 404", "Kubelets cannot resize a running container."),
+    Known(
+        r"\.spec\.taints: ours (?!.*not-ready.*, real).*, real .*node\.kubernetes\.io/not-ready",
+        "A new Node gets no taint, whose removal would be one more write in each node's start.",
+    ),
+    Known(
+        r"^\S+ /(status|ephemeralcontainers|approval)( answer)?: .*"
+        r"\.managedFields\..*(f:metadata|f:containers)",
+        "Kubernetes also records the changes that a subresource then discards.",
+    ),
+    Known(
+        r"^\S+ /scale( answer)?: ours (adds \.metadata\.managedFields .*\.f:(replicas|shards): "
+        r'|differs in \.metadata\.resourceVersion .*ours "<old>", real "<new>")',
+        "A scale that changes nothing is not stored. Kubernetes then rewrites the managers.",
+    ),
+    Known(
+        r"^\S+ /scale answer: ours differs in \.columnDefinitions",
+        "All Scales have one Table. Kubernetes describes the columns of custom ones differently.",
+    ),
+    Known(
+        r"^create /(token answer|eviction): ours (adds|lacks) \.metadata\.managedFields",
+        "A TokenRequest is not stored, and the server's own writes have no field manager.",
+    ),
+    Known(
+        r"^create /eviction: .*\.status\.conditions: .*DisruptionTarget.*\(both refused\)$",
+        "A refused request changes nothing. Kubernetes marks the pod before it checks the options.",
+    ),
+    Known(
+        r'^watch answer: .*\.sequence: ours "(.*)(DELETED (\S+).*)", real "\1MODIFIED \3 \2"',
+        "A pod that is removed immediately is not written first, which saves a write for each pod.",
+    ),
+    Known(
+        r"^create: ours 400, real 201: resourceVersion should not be set",
+        "A dry run predicts the write. Kubernetes checks the version only when it stores one.",
+    ),
+    Known(
+        r"^(apply|update) /status: ours 404, real 201",
+        "A write to a status creates nothing. Kubernetes creates a missing Service.",
+    ),
+    Known(
+        r"^[^|]*: ours \d+, real 406: … Not Acceptable|^[^|]*: ours (406, real 4|4\d\d, real 406)"
+        r"|^(delete|watch): ours 406, real 200|\(both 406\)$",
+        "The Accept header is checked once, before the work, and may say application/*. Kubernetes "
+        "checks parts of it earlier, and others after its write.",
+    ),
+    Known(
+        r"^apply /scale: ours 400, real 409: Apply failed|^wrong-method: ours 405, real 415",
+        "Of two mistakes in a request, Kubernetes reports the other one.",
+    ),
+)
 
 
 def explanation(difference: Difference) -> Known | None:

@@ -20,8 +20,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(why_missing()), reason=w
 
 # By call: the end of the one path at which the servers differ.
 KNOWN = {
-    # Go omits a map whose last key was removed.
-    "JSON patch": "/data",
     # Kubernetes takes the metadata that the request lacks from its manager, yet keeps its values.
     "replace only the status": "/managedFields/seed Update /fieldsV1/f:metadata",
     # Kubernetes also names the manager of a TokenRequest, which it does not store.

@@ -48,13 +48,25 @@ def _ownable(fields: Fields, resource: ResourceType, subresource: str) -> Fields
     ignored = {SELF, "f:kind", "f:apiVersion"}
     metadata = fields.get("f:metadata", {})
     metadata = {k: v for k, v in metadata.items() if k != SELF and k[2:] not in _UNOWNED}
-    if subresource == "status":
+    if subresource in ("status", "approval"):
         ignored.add("f:spec")
-        metadata = {k: v for k, v in metadata.items() if k[2:] in resource.strategy.status_metadata}
+        if resource.schema not in ("", ROOT):
+            metadata = {
+                k: v for k, v in metadata.items() if k[2:] in resource.strategy.status_metadata
+            }
     elif "f:status" in fields and resource.subresource("status") is not None:
         ignored.add("f:status")
     out = {key: node for key, node in fields.items() if key not in ignored}
     fieldset.put(out, "f:metadata", metadata)
+    return _without(out, resource.strategy.unowned.get(subresource, ()))
+
+
+def _without(fields: Fields, path: tuple[str, ...]) -> Fields:
+    """Return a set without a field and its members."""
+    if not path or (key := f"f:{path[0]}") not in fields:
+        return fields
+    out = dict(fields)
+    fieldset.put(out, key, _without(fields[key], path[1:]) if path[1:] else {})
     return out
 
 

@@ -205,6 +205,11 @@ KIND: Final = ResourceType(
         validate=_validate,
         prepare_for_update=_keep_spec,
         note_user=_note_user,
+        unowned={
+            "": ("spec",),
+            "status": ("status", "conditions"),
+            "approval": ("status", "certificate"),
+        },
         prepare_status=_set_condition_times,
         validate_status=_validate_conditions,
         selectable_fields=lambda obj: {"spec.signerName": dig(obj, "spec", "signerName")},

@@ -16,6 +16,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
+def _set_defaults(obj: Object) -> None:
+    for key in ("data", "binaryData"):
+        if not obj.get(key):
+            obj.pop(key, None)
+
+
 def _row(obj: Object, now: float) -> list[Any]:
     count = len(obj.get("data") or {}) + len(obj.get("binaryData") or {})
     return [name_of(obj), count, age_of(obj, now)]
@@ -40,6 +46,9 @@ KIND: Final = ResourceType(
     schema="core.v1.ConfigMap",
     printer=Printer((NAME, Column("Data", "Number of keys."), AGE), _row),
     strategy=Strategy(
-        validate=validate_config_map_data, validate_update=validate_data_update, advise=_advise
+        set_defaults=_set_defaults,
+        validate=validate_config_map_data,
+        validate_update=validate_data_update,
+        advise=_advise,
     ),
 )

@@ -44,6 +44,8 @@ def _set_defaults(obj: Object) -> None:
         data = sub(obj, "data")
         for key, value in plain.items():
             data[key] = base64.b64encode(str(value).encode()).decode()
+    if not obj.get("data"):
+        obj.pop("data", None)
 
 
 def _validate(obj: Object) -> list[FieldError]:

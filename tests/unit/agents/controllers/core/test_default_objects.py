@@ -11,7 +11,7 @@ from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import plan_account
 from podwire.agents.controllers.serviceaccounttoken.core import (
     ACCOUNT_UID,
-    lacks_token,
+    lacking_token,
     plan_secrets,
 )
 from podwire.agents.controllers.shared.core.actions import Create, Plan
@@ -62,18 +62,15 @@ def test_a_deleted_namespace_is_emptied_until_it_loses_this_finalizer() -> None:
         assert not waits_to_be_emptied(other)
 
 
-def test_a_token_is_needed_for_an_empty_secret_or_for_one_that_is_to_be_created() -> None:
-    assert lacks_token(obj(), [], makes_secrets=True)
-    assert lacks_token(obj(), [FILLED, obj("empty")], makes_secrets=False)
-    assert not lacks_token(obj(), [], makes_secrets=False)
-    assert not lacks_token(obj(), [FILLED], makes_secrets=True)
-    assert not lacks_token(None, [], makes_secrets=True)
-    assert not lacks_token(obj(deleting=True), [], makes_secrets=True)
+def test_a_token_is_needed_for_each_empty_secret_of_a_living_account() -> None:
+    empty, foreign = obj("empty"), obj("foreign", annotations={ACCOUNT_UID: "another"})
+    assert lacking_token(obj(), [FILLED, empty, foreign]) == [empty]
+    assert lacking_token(None, [empty]) == lacking_token(obj(deleting=True), [empty]) == []
 
 
 def test_an_account_lists_its_first_secret_and_takes_only_its_own_with_it() -> None:
     def actions(account: Object, *secrets: Object) -> tuple[Any, ...]:
-        texts = {"new_name": "new", "token": "jwt", "ca_pem": "pem"}
+        texts = {"new_name": "new", "tokens": {}, "ca_pem": "pem"}
         return plan_secrets(account, secrets, makes_secrets=True, **texts).actions
 
     listed = {"secrets": [{"name": "filled"}]}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import normalize_network
@@ -97,7 +97,7 @@ def _extends(term: Object, old_term: Object) -> bool:
     return True
 
 
-def _immutable_part(spec: Object, *, is_gated: bool) -> Object:
+def _immutable_part(spec: Object, *, is_gated: bool) -> Any:
     """Return a spec without the fields whose changes are allowed, or validated above."""
     out: Object = copy_json(spec)
     normalize_network(out)  # releases before 0.3.0 stored empty fields
@@ -108,7 +108,15 @@ def _immutable_part(spec: Object, *, is_gated: bool) -> Object:
         out.pop(key, None)
     if (dig(out, "terminationGracePeriodSeconds") or 0) < 0:
         out["terminationGracePeriodSeconds"] = 1
-    if is_gated:
+    if is_gated or not out.get("nodeSelector"):
         out.pop("nodeSelector", None)
+    if is_gated:
         sub(out, "affinity").pop("nodeAffinity", None)
-    return out
+    return _without_empty_lists(out)
+
+
+def _without_empty_lists(value: Any) -> Any:
+    """Return a value in which, as in Go, an empty list equals a missing one."""
+    if isinstance(value, dict):
+        return {key: _without_empty_lists(each) for key, each in value.items() if each != []}
+    return [*map(_without_empty_lists, value)] if isinstance(value, list) else value
