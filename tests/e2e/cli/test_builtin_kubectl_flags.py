@@ -44,6 +44,12 @@ FILES: Final = {
         """,
     "one.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: one}",
     "two.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: two}",
+    "both.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: one, b: two}",
+    "review.yaml": """
+        apiVersion: authorization.k8s.io/v1
+        kind: SelfSubjectAccessReview
+        spec: {resourceAttributes: {verb: get, resource: pods}}
+        """,
     "settings/app.env": "# A comment.\nA=1\n\n  B=two words=2\n",
     "settings/name.txt": "{{.metadata.name}}\n",
 }
@@ -178,6 +184,19 @@ SCRIPTS: Final = {
         delete cm -A --field-selector=metadata.name=map
         delete cm --field-selector=metadata.name=map
         wait --for=delete cm -l a=b
+        """,
+    "managers": """
+        create -f one.yaml
+        label cm map c=d
+        patch cm map -p '{"data":{"c":"d"}}'
+        get cm map --show-managed-fields -o jsonpath={..manager}
+        delete cm map
+        apply -f both.yaml
+        get cm map --show-managed-fields -o jsonpath={..manager}
+        apply --server-side -f one.yaml
+        get cm map -o jsonpath={.data},{.metadata.annotations}
+        create -f review.yaml
+        create -f review.yaml -o jsonpath={.status.allowed}
         """,
     "get": r"""
         create -f dns.yaml

@@ -52,6 +52,7 @@ async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
                 raise UsageError(f"error parsing {error}") from None
             for obj in objects:
                 kind = of_object(kinds, obj, file)
+                obj["metadata"] = obj.get("metadata") or {}  # a review needs none
                 if kind.resource.namespaced and not kube.args.on("local"):
                     _set_namespace(kube, obj)
                 found.append((kind, obj, file))
@@ -67,7 +68,7 @@ def new_collector(kube: Session) -> Collector:
 
 def _set_namespace(kube: Session, obj: Object) -> None:
     """Put an object in the namespace of the command; UsageError if it belongs in another."""
-    metadata = obj["metadata"] = obj.get("metadata") or {}
+    metadata = obj["metadata"]
     requested, own = kube.args.text("namespace"), metadata.get("namespace")
     if requested and own and requested != own:
         raise UsageError(

@@ -85,4 +85,6 @@ async def patch_object(
     """Change some fields of an object, by a JSON merge patch."""
     path = kind.path_of(obj, subresource)
     content = "application/merge-patch+json"
-    return await kube.request("PATCH", path, body=change, content=content)
+    return await kube.request(
+        "PATCH", path, params=kube.write_params(), body=change, content=content
+    )

@@ -192,7 +192,7 @@ class Session:
     def write_params(self) -> dict[str, str]:
         """Return the query parameters that the flags of a write select; raise UsageError."""
         params = {"dryRun": "All"} if self.dry_run else {}
-        if manager := self.args.text("field-manager"):
+        if manager := self.args.text("field-manager") or self._default_manager():
             params["fieldManager"] = manager
         if level := self.args.text("validate"):
             if level not in VALIDATION:
@@ -202,6 +202,14 @@ class Session:
                 )
             params["fieldValidation"] = VALIDATION[level]
         return params
+
+    def _default_manager(self) -> str:
+        """Return the command's field manager; "" leaves it to the server, which says "kubectl"."""
+        if not self.release.is_current or self.verb in ("cordon", "drain", "scale", "uncordon"):
+            return ""
+        if self.verb == "apply":
+            return "" if self.args.on("server-side") else "kubectl-client-side-apply"
+        return f"kubectl-{self.verb}"
 
     async def request(
         self,

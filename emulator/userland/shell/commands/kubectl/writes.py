@@ -81,6 +81,6 @@ def report(
     if output_format(kube):
         print_objects(kube, [(kind, obj)], is_list=False)
     else:
-        name = obj["metadata"].get("name", "")
+        name = obj["metadata"].get("name") or "<unknown>"
         note = kube.dry_run_note if notes_dry_run else ""
         kube.ctx.out(kube.release.done(kind.shown, name, what + note))

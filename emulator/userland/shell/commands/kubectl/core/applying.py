@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery.patch import fieldset
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -44,6 +47,32 @@ def last_applied(live: Object) -> Object | None:
     except ValueError:
         return None
     return found if isinstance(found, dict) else None
+
+
+def migration(live: Object, manager: str) -> Object | None:
+    """Return the merge patch that gives the fields of client-side apply to a server-side manager.
+
+    None if there are none.  Under kubectl's default manager, a separate one keeps the annotation.
+    """
+    metadata = live["metadata"]
+    entries = metadata.get("managedFields") or []
+    of_object = [each for each in entries if not each.get("subresource")]
+    record = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
+    earlier = [
+        each
+        for each in of_object
+        if each["operation"] == "Update" and fieldset.intersection(each["fieldsV1"], record)
+    ]
+    own = [x for x in of_object if (x["manager"], x["operation"]) == (manager, "Apply")]
+    if not (earlier and own):
+        return None
+    fields = functools.reduce(fieldset.union, (each["fieldsV1"] for each in (*own, *earlier)))
+    migrated = [own[0] | {"fieldsV1": fields}]
+    if manager == "kubectl":
+        migrated.append(own[0] | {"manager": "kubectl-last-applied", "fieldsV1": record})
+    others = [each for each in entries if each not in (*own, *earlier)]
+    version = metadata["resourceVersion"]
+    return {"metadata": {"resourceVersion": version, "managedFields": [*others, *migrated]}}
 
 
 def is_same(before: Object, after: Object) -> bool:

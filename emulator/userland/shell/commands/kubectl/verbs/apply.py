@@ -108,6 +108,13 @@ async def _apply_on_server(kube: Session, kind: Kind, obj: Object) -> Object:
     force = "true" if kube.args.on("force-conflicts") else "false"
     params = {"fieldManager": "kubectl", "force": force, **kube.write_params()}
     path, content = kind.path_of(obj), PATCH_TYPES["apply"]
+    result = await kube.request("PATCH", path, params=params, body=obj, content=content)
+    migration = None if kube.dry_run else applying.migration(result, params["fieldManager"])
+    if migration is None:
+        return result
+    # The second apply removes what only an earlier client-side apply had set.
+    await kube.request("PATCH", path, body=migration, content=PATCH_TYPES["merge"])
+    obj = _without_version(obj)
     return await kube.request("PATCH", path, params=params, body=obj, content=content)
 
 

@@ -83,7 +83,8 @@ async def _send(kube: Session, kind: Kind, before: Object, after: Object) -> Non
         merges = kind_of_patch == "strategic"
         body = patch(before, after, merges_lists=merges)
         try:
-            await kube.request("PATCH", path, body=body, content=PATCH_TYPES[kind_of_patch])
+            params, content = kube.write_params(), PATCH_TYPES[kind_of_patch]
+            await kube.request("PATCH", path, params=params, body=body, content=content)
             return
         except ApiError as error:
             # Custom resources know no strategic patches.

@@ -130,7 +130,8 @@ async def _undo(kube: Session, kind: Kind, obj: Object) -> int:
         chosen = found[-2]
     path = kind.resource.path(obj["metadata"]["namespace"], obj["metadata"]["name"])
     change = [{"op": "replace", "path": "/spec/template", "value": rollouts.template(chosen)}]
-    await kube.request("PATCH", path, body=change, content="application/json-patch+json")
+    params, content = kube.write_params(), "application/json-patch+json"
+    await kube.request("PATCH", path, params=params, body=change, content=content)
     what = "rolled back" if kube.release.is_current else ""
     kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], what).replace(" \n", "\n"))
     return 0
