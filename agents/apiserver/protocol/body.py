@@ -114,7 +114,7 @@ def check_object(obj: Any, kind: ResourceType, mode: str, unknown: Unknown = _no
     if not isinstance(obj, dict):
         raise bad_request(
             f"couldn't get version/kind; json parse error: json: cannot unmarshal "
-            f"{'array' if isinstance(obj, list) else type(obj).__name__} into Go value of type "
+            f"{'null' if obj is None else strict.json_name(obj)} into Go value of type "
             "struct { APIVersion string; Kind string }"
         )
     version, short = kind.group_version, kind.version

@@ -402,6 +402,48 @@ def test_requests_are_counted_with_the_same_labels(servers: Servers) -> None:
     assert found[0] == found[1] != set()
 
 
+@pytest.mark.parametrize(
+    "paths",
+    [
+        [".spec.color", ".spec.tags.any"],
+        [".spec.size"],
+        [".spec.nope"],
+        [".metadata.name"],
+        ["spec.color"],
+        [".spec.color[0]"],
+        [".spec.color", ".spec.color"],
+        [""],
+        [f".spec.tags.n{number}" for number in range(9)],
+    ],
+    ids=str,
+)
+def test_selectable_fields_are_validated(servers: Servers, paths: list[str]) -> None:
+    fields = {
+        "color": {"type": "string"},
+        "size": {"type": "object"},
+        "tags": {"type": "object", "additionalProperties": {"type": "integer"}},
+    }
+    schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    definition = {
+        "metadata": {"name": "pools.example.org"},
+        "spec": {
+            "group": "example.org",
+            "scope": "Cluster",
+            "names": {"plural": "pools", "kind": "Pool"},
+            "versions": [version | {"selectableFields": [{"jsonPath": each} for each in paths]}],
+        },
+    }
+    path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"
+
+    def verdict(server: Client) -> tuple[int, list[tuple[str, str]]]:
+        response = server.send("POST", path, definition)
+        causes = response.body.get("details", {}).get("causes", [])
+        return response.status, [(each["field"], each["reason"]) for each in causes]
+
+    assert verdict(servers.ours) == verdict(servers.real)
+
+
 # The last test, because its definitions and policies stay on the real server.
 def test_generated_requests(servers: Servers, tmp_path: Path) -> None:
     with our_api_server(tmp_path, **OUR_SETTINGS) as ours:

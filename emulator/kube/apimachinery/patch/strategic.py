@@ -179,7 +179,7 @@ def _identity(item: Any, key: str = "") -> Any:
     """What identifies an item of a list, for use in dicts."""
     if key:
         if not isinstance(item, dict) or key not in item:
-            raise PatchError(f"map: {item} does not contain declared merge key: {key}")
+            raise PatchError(f"map: {json.dumps(item)} does not contain declared merge key: {key}")
         item = item[key]
     return json.dumps(item, sort_keys=True).encode() if isinstance(item, dict | list) else item
 

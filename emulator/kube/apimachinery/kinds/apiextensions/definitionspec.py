@@ -21,6 +21,8 @@ _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
     "byte", "date", "date-time", "double", "float", "int32", "int64", "password",
 )  # fmt: skip
+# Of one version, as upstream.
+MAX_SELECTABLE_FIELDS: Final = 8
 _APPROVAL: Final = "api-approved.kubernetes.io"
 _COMMUNITY: Final = (".k8s.io", ".kubernetes.io")
 
@@ -45,6 +47,11 @@ def check_spec(spec: Object) -> list[FieldError]:
     for where, columns in _per_version(versions, "additionalPrinterColumns"):
         for i, column in enumerate(columns or []):
             out += _check_column(column, f"{where}[{i}]")
+    # A path is checked against the schema of each version, also if all versions share it.
+    places = _per_version(versions, "selectableFields")
+    for i, version in enumerate(versions):
+        found = _check_selectable(version, places[min(i, len(places) - 1)][0])
+        out += [error for error in found if error not in out]
     return out + _check_conversion(spec.get("conversion") or {}, "spec.conversion")
 
 
@@ -137,7 +144,45 @@ def _check_scale(scale: Object | None, where: str) -> list[FieldError]:
             text = f"should be a json path under {root}"
             found = [fe.invalid(f"{where}.{key}", path, text)]
         out += found
+    selector = scale.get("labelSelectorPath")
+    if selector and not selector.startswith((".spec.", ".status.")):
+        text = "should be a json path under either .spec or .status"
+        out.append(fe.invalid(f"{where}.labelSelectorPath", selector, text))
     return out
+
+
+def _check_selectable(version: Object, where: str) -> list[FieldError]:
+    paths = [str(each.get("jsonPath") or "") for each in items(version, "selectableFields")]
+    out = []
+    for i, path in enumerate(paths):
+        field = f"{where}[{i}].jsonPath"
+        if not path:
+            out.append(fe.required(field))
+        elif problem := _why_unselectable(path, dig(version, "schema", "openAPIV3Schema")):
+            out.append(fe.invalid(field, path, problem))
+        elif path in paths[:i]:
+            out.append(fe.duplicate(field, path))
+    if len(set(paths)) > MAX_SELECTABLE_FIELDS:
+        out.append(fe.too_many(where, len(set(paths)), MAX_SELECTABLE_FIELDS))
+    return out
+
+
+def _why_unselectable(path: str, schema: Any) -> str:
+    first, *keys = path.split(".")
+    if first or "[" in path:
+        return "is an invalid path: expected names after dots, without array notation"
+    if keys[0] == "metadata":
+        return "must not point to fields in metadata"
+    for key in keys:
+        schema = dig(schema, "properties", key) or dig(schema, "additionalProperties")
+        if not isinstance(schema, dict):
+            return "is an invalid path: does not refer to a valid field"
+    if schema.get("type") in ("string", "boolean", "integer"):
+        return ""
+    return (
+        "must point to a field of type string, boolean or integer. Enum string fields and strings "
+        "with formats are allowed."
+    )
 
 
 def _check_column(column: Object, where: str) -> list[FieldError]:
