@@ -25,8 +25,6 @@ async def delete(objects: Objects, call: Call, options: DeleteOptions) -> web.St
     """Delete one object, or begin its deletion."""
     form, resource, info = call.form(objects.now), call.resource, call.request_info(options)
     obj, is_removed = await objects.delete(resource, call.namespace, call.name, options, info)
-    if resource.strategy.orphan_warning and not options.policy:
-        info.warnings.append(resource.strategy.orphan_warning)
     if is_removed and not resource.strategy.return_deleted_object:
         out = errors.deleted(resource.plural, resource.group, name_of(obj), obj["metadata"])
     else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.apiserver.handlers import computed, deletions, subresources
@@ -24,6 +25,7 @@ from podwire.emulator.kube.apimachinery.options import (
     PatchOptions,
     UpdateOptions,
 )
+from podwire.emulator.kube.client.rest import EVENT_BATCH
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.routes import Route
 
 CONNECTIONS: Final = frozenset(("log", "exec", "attach", "portforward", "proxy"))
+_BODY_TYPES: Final = (*bodies.ACCEPTED, EVENT_BATCH)
 _READS: Final = ("get", "list", "watch")
 _OF_COLLECTIONS: Final = ("list", "watch", "create", "deletecollection")
 _OF_OBJECTS: Final = ("get", "watch", "update", "patch", "delete")
@@ -96,6 +99,8 @@ class Rest:
                 return await self._reads.collection(call, _listing(call))
             case "watch":
                 return await self._reads.watch(call, _listing(call))
+            case "create" | "update" if (media := bodies.media_type(request)) not in _BODY_TYPES:
+                raise errors.unsupported_media_type(media, bodies.ACCEPTED)
             case "create":
                 return await self._create(call, request.decode(CreateOptions).validated())
             case "update":
@@ -108,9 +113,9 @@ class Rest:
                 options = await bodies.delete_options(request)
                 return await deletions.delete(self.objects, call.keeping_name(), options)
         listing = _listing(call)
-        if listing.revision and not listing.resource_version_match:
-            # Upstream lists in pages here, so that is the only version that it deletes.
-            listing = listing._replace(resource_version_match="Exact")
+        if listing.revision and not listing.limit:
+            # Upstream lists in pages here, so it deletes only the objects of that version.
+            listing = listing._replace(limit=sys.maxsize)
         options = await bodies.delete_options(request)
         page = await self._reads.page(call, listing)
         return await deletions.delete_all(self.objects, call, options, page)

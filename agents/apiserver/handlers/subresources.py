@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core import binding
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.lifecycle import check_identity
-from podwire.emulator.kube.apimachinery.objects import name_of, sub
+from podwire.emulator.kube.apimachinery.objects import name_of, omit_empty_metadata, sub
 from podwire.emulator.kube.apimachinery.options import DeleteOptions
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
@@ -30,7 +30,7 @@ async def post(
     objects: Objects, tokens: ServiceAccountTokens, call: Call, options: CreateOptions
 ) -> web.StreamResponse:
     """Serve a POST to one of these subresources, or to ``bindings``."""
-    media, info = call.form(objects.now).content_type, call.request_info(options)
+    form, info = call.form(objects.now), call.request_info(options)
     obj = await bodies.read(call, options, objects.workers)
     name = call.name or name_of(obj)
     if call.subresource == "token":  # whose validation rejects another name
@@ -41,12 +41,14 @@ async def post(
     sub(obj, "metadata")["creationTimestamp"] = rfc3339(objects.now())
     out = errors.status_object("Success", code=201)
     if call.subresource == "token":
-        out = tokens.issue(obj, await objects.current(call.resource, call.namespace, call.name))
+        omit_empty_metadata(obj)
+        account = await objects.current(call.resource, call.namespace, call.name)
+        out = form.one(tokens.issue(obj, account))
     elif call.subresource == "eviction":
         await _evict(objects, call, info, obj)
     else:
         await _bind(objects, call, info, obj)
-    return respond(out, status=201, media=media)
+    return respond(out, status=201, media=form.content_type)
 
 
 async def _bind(objects: Objects, call: Call, info: RequestInfo, wanted: Object) -> None:

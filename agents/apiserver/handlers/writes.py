@@ -18,7 +18,7 @@ from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.fielderrors import Text, dotted, invalid
 from podwire.emulator.kube.apimachinery.lifecycle import check_identity, check_preconditions
 from podwire.emulator.kube.apimachinery.objects import apart, copy_json, dig, dump_json, sub
-from podwire.emulator.kube.apimachinery.options import CreateOptions, UpdateOptions
+from podwire.emulator.kube.apimachinery.options import CreateOptions, UpdateOptions, parse_revision
 from podwire.emulator.kube.apimachinery.patch import serverside
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.rest import EVENT_BATCH
@@ -36,6 +36,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.options import PatchOptions, WriteOptions
 
     NotEmulated = Callable[[str, Object], tuple[str, ...]]
+
+
+def _without_version(obj: Object) -> Object:
+    """Return an object to create; the version that an update names does not apply to it."""
+    obj["metadata"].pop("resourceVersion", None)
+    return obj
 
 
 class Write:
@@ -64,22 +70,16 @@ class Write:
         call, resource = self._call, self._call.resource
         obj = await self._read()
         check_identity(resource, obj, call.namespace, call.name)
-        uid = dig(obj, "metadata", "uid") or None
         if await self._is_missing():
             if call.subresource or not resource.strategy.allow_create_on_update:
                 raise errors.not_found(resource.plural, resource.group, call.name)
-            check_preconditions(resource, call.name, {}, uid=uid)
-            self._gate.require_create(call)
-            obj["metadata"].pop("resourceVersion", None)
-            return await self._create(obj)
-        is_pinned = dig(obj, "metadata", "resourceVersion") not in (None, "", "0")
-        if not (is_pinned or call.body_type.strategy.allow_unconditional_update):
-            text = "must be specified for an update"
-            missing = invalid("metadata.resourceVersion", Text("0x0"), text)
-            raise errors.invalid(resource.plural, resource.group, call.name, [missing])
+            self._allow_creation(obj)
+            return await self._create(_without_version(obj))
 
         def change(old: Object) -> Object:
+            uid = obj["metadata"].get("uid") or None
             check_preconditions(resource, call.name, old["metadata"], uid=uid)
+            self._require_version(obj)
             new: Object = copy_json(obj)
             return new
 
@@ -109,23 +109,35 @@ class Write:
         now, (typed, types) = rfc3339(self._objects.now()), with_types(resource)
 
         def change(old: Object | None) -> Object:
-            new = serverside.apply(typed, old, manifest, who, now, types, force=force)
-            bodies.check_fields(new, resource, "Ignore")
-            return new
+            return serverside.apply(typed, old, manifest, who, now, types, force=force)
 
         is_missing, old = await self._is_missing(), await self._supplied()
         replaces = old is not None and supplied.is_replacement(manifest, old, call.user_agent)
         if replaces or (is_missing and not call.subresource):
             if is_missing:
-                check_preconditions(resource, call.name, {}, uid=manifest["metadata"].get("uid"))
-                self._gate.require_create(call)
+                self._allow_creation(manifest)
             new = await workers.run_if_large(len(data), lambda: change(None))
-            new["metadata"].pop("resourceVersion", None)
-            if response := await self._create_applied(new, replaces=replaces, is_managed=True):
+            if response := await self._create_applied(
+                _without_version(new), replaces=replaces, is_managed=True
+            ):
                 return response
-        return await self._modify(
-            lambda stored: change(copy_json(stored)), len(data), is_managed=True
-        )
+        return await self._modify(change, len(data), is_managed=True)
+
+    def _require_version(self, obj: Object) -> None:
+        """Raise StatusError 422 if a kind's updates must name the version that they replace."""
+        call, resource = self._call, self._call.resource
+        is_pinned = dig(obj, "metadata", "resourceVersion") not in (None, "", "0")
+        if not (is_pinned or call.body_type.strategy.allow_unconditional_update):
+            text = "must be specified for an update"
+            missing = invalid("metadata.resourceVersion", Text("0x0"), text)
+            raise errors.invalid(resource.plural, resource.group, call.name, [missing])
+
+    def _allow_creation(self, obj: Object) -> None:
+        """Raise StatusError unless an update or an apply may create its missing object."""
+        call, metadata = self._call, obj["metadata"]
+        check_preconditions(call.resource, call.name, {}, uid=metadata.get("uid") or None)
+        parse_revision(metadata.get("resourceVersion") or "")
+        self._gate.require_create(call)
 
     def _manifest(self, data: bytes) -> Object:
         """Return the body of an apply as sent; of a Scale, the fields that it sets in its owner."""
@@ -191,7 +203,7 @@ class Write:
         """Return a patched object as its type decodes it."""
         call, kind = self._call, self._call.body_type
         # What the patch leaves as it is was checked when it was written.
-        same = {key: value for key, value in new.items() if kind.schema and value is old.get(key)}
+        same = {k: v for k, v in new.items() if kind.schema and k in old and v is old[k]}
         # Programs name the uid that they mean.
         if kind.schema and dump_json(new.get("metadata")) == dump_json(old["metadata"]):
             same["metadata"] = old["metadata"]
@@ -203,6 +215,7 @@ class Write:
         except errors.StatusError as error:
             raise errors.invalid("", "", "", [invalid("patch", "", error.message)]) from None
         check_identity(call.resource, new := same | patched, call.namespace, call.name)
+        self._require_version(new)
         return new
 
     def _unknown(self, obj: Object) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.definitions import shapes
@@ -70,7 +71,8 @@ def decode(data: bytes, media: str, kind: ResourceType) -> Any:
                 raise bad_request(f"error converting YAML to JSON: {error}") from None
             return strict.load_json(json.dumps(loaded, default=str).encode())
         if media == JSON:
-            return strict.load_json(data)
+            found = strict.load_json(data)
+            return {} if found is None else found  # as in Go
     except strict.DecodeError as error:
         raise bad_request(str(error)) from None
     raise unsupported_media_type(media, ACCEPTED)
@@ -97,9 +99,11 @@ async def read(
 async def delete_options(request: Request) -> DeleteOptions:
     """Return the validated options of a DELETE: those in its body, or without one in its query."""
     if not (data := await request.read()):
-        return request.decode(DeleteOptions).validated()
+        options = request.decode(DeleteOptions)
+        # Unlike in a body, an empty precondition is none.
+        uid, version = options.uid or None, options.resource_version or None
+        return replace(options, uid=uid, resource_version=version).validated()
     obj = decode(data, media_type(request), _DELETE_OPTIONS)
-    obj = {} if obj is None else obj
     if isinstance(obj, dict):
         obj.pop("apiVersion", None)  # the kind exists in every group
     check_object(obj, _DELETE_OPTIONS, "Ignore")
@@ -118,6 +122,9 @@ def check_object(obj: Any, kind: ResourceType, mode: str, unknown: Unknown = _no
             "struct { APIVersion string; Kind string }"
         )
     version, short = kind.group_version, kind.version
+    for key in ("kind", "apiVersion") if kind.strategy.has_schema else ():
+        if not obj.get(key):  # only built-in kinds have defaults
+            raise bad_request(f"Object '{key}' is missing in the body of a {kind.kind}")
     sent_version, sent_kind = obj.get("apiVersion") or version, obj.get("kind") or kind.kind
     if sent_version != version and (kind.kind, str(sent_version)) not in _SAME_VERSIONS:
         raise bad_request(

@@ -11,7 +11,6 @@ from podwire.emulator.kube.apimachinery.patch import jsonpatches, mergepatch, st
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
-    unsupported_media_type,
 )
 
 if TYPE_CHECKING:
@@ -28,7 +27,7 @@ MAX_JSON_PATCH_OPERATIONS: Final = 10_000
 
 
 def apply_patch(media: str, data: bytes, old: Object, resource: ResourceType) -> Object:
-    """The patched object, which may share parts with ``old``.  StatusError 400, 415 or 422."""
+    """The patched object, which may share parts with ``old``.  StatusError 400 or 422."""
     new = _patched(media, data, old, resource)
     if name_of(old) and not name_of(new) and isinstance(new.get("metadata") or {}, dict):
         raise bad_request(
@@ -43,6 +42,8 @@ def _patched(media: str, data: bytes, old: Object, resource: ResourceType) -> Ob
         patch = strict.load_patch(data)
     except strict.DecodeError as error:
         raise bad_request(f"error decoding patch: {error}") from None
+    if patch is None and media != MERGE:  # as in Go, null is the empty value
+        patch = [] if media == JSON_PATCH else {}
     if media == JSON_PATCH:
         return json_patch(patch, old)
     if not isinstance(patch, dict):
@@ -56,8 +57,6 @@ def _patched(media: str, data: bytes, old: Object, resource: ResourceType) -> Ob
             patch = mergepatch.without_nulls_in_lists(patch)
         merged: Object = mergepatch.apply(old, patch)
         return merged
-    if shapes().type(resource.schema) is None and not resource.strategy.accepts_strategic_patches:
-        raise unsupported_media_type(media, (JSON_PATCH, MERGE, APPLY))
     try:
         return strategic.apply(old, patch, resource.schema, shapes())
     except strategic.PatchError as error:

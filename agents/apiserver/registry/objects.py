@@ -394,6 +394,8 @@ class Objects(Lister):
                     orphans=options.policy == "Orphan",
                 )
             remove, new = plan_delete(resource, old, options, self.now())
+            if request_info and resource.strategy.orphan_warning and not options.policy:
+                request_info.warnings.append(resource.strategy.orphan_warning)
             if options.dry_run or (new is old and not remove):
                 return new, remove
             if remove and (terminating := await self.hooks.of(resource).before_remove(old)):

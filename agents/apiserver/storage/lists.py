@@ -50,12 +50,12 @@ class ListPages:
         if options.continue_:
             revision, start = _read_token(options.continue_)
             entries = self._resume(bucket, revision, newest)
-        elif options.is_exact:
+        elif options.is_exact and (options.resource_version_match or not selection.is_single):
             revision = options.revision
             entries = bucket.at(revision).snapshot()
         else:
             entries = bucket.snapshot()
-        prefix, limit = selection.prefix, options.page_size
+        prefix, limit = selection.prefix, 0 if selection.is_single else options.page_size
         begin = bisect_left(entries, prefix + start, key=_KEY)
         end = bisect_left(entries, prefix + _LAST, key=_KEY)
         found: list[Entry] = []

@@ -44,6 +44,8 @@ class Selection(NamedTuple):
             raise bad_request(str(error)) from None
         if name:
             term = fieldselector.FieldTerm(_NAME, True, name)
+            if by_field.terms and term not in by_field.terms:
+                raise bad_request("fieldSelector metadata.name doesn't match requested name")
             by_field = fieldselector.FieldSelector((*by_field.terms, term))
         if (alias := resource.alias) is not None:
             terms = (
@@ -69,6 +71,12 @@ class Selection(NamedTuple):
         if (alias := self.resource.alias) is not None:
             fields = {**fields, _NAME: alias.shown_name(fields[_NAME])}
         return self.fields.matches(fields)
+
+    @property
+    def is_single(self) -> bool:
+        """Whether one object is meant, which upstream reads by its key and never in pages."""
+        is_named = any(term.field == _NAME and term.equal for term in self.fields.terms)
+        return is_named and bool(self.prefix or not self.resource.namespaced)
 
     @property
     def selects(self) -> bool:

@@ -50,7 +50,9 @@ def plan_delete(
     if before and grace >= before:  # while a grace period runs, a request can only shorten it
         return Deletion(False, old)
     meta = {key: value for key, value in had.items() if key != "finalizers"}
-    if finalizers := _finalizers(resource, had, options.policy):
+    # Upstream's namespaces read ``orphanDependents: false`` as the policy Foreground.
+    is_foreground = strategy.has_spec_finalizers and options.orphan_dependents is False
+    if finalizers := _finalizers(resource, had, "Foreground" if is_foreground else options.policy):
         meta["finalizers"] = finalizers
     if not had.get("deletionTimestamp"):
         meta |= {"deletionTimestamp": rfc3339(now + grace), "deletionGracePeriodSeconds": grace}

@@ -194,7 +194,8 @@ def prepare_update(
     """
     strategy, had = resource.strategy, old["metadata"]
     part = resource.subresource(subresource) if subresource else None
-    uid = dig(new, "metadata", "uid") or None
+    # As upstream, the parts of a custom resource ignore a patch's uid.
+    uid = None if part and strategy.has_schema else dig(new, "metadata", "uid") or None
     if part is not None and part.store is not None and new.get("kind") == part.kind:
         check_preconditions(resource, name_of(old), had, uid=uid)
         _check_version(resource, new, old)
@@ -210,7 +211,10 @@ def prepare_update(
     if is_ordinary:
         _prepare_ordinary(resource, out, old)
     elif part is not None and part.store is not None:
+        managers = out["metadata"].get("managedFields")
         out = part.store(out, old)
+        if managers is not None:
+            out["metadata"]["managedFields"] = managers
     else:
         out = _store_status(resource, out, old)
     found = [] if uid in (None, had.get("uid")) else [fe.invalid("metadata.uid", uid, fe.IMMUTABLE)]

@@ -36,7 +36,7 @@ def _reject(options: object, problems: Iterable[FieldError]) -> None:
         raise invalid(type(options).__name__, GROUP, "", found)
 
 
-def _revision(text: str) -> int:
+def parse_revision(text: str) -> int:
     """Return a ``resourceVersion`` as a number, 0 for none; raises StatusError 400."""
     if text and not (text.isascii() and text.isdigit() and len(text) <= _MAX_REVISION_DIGITS):
         shown = quote(text)
@@ -62,7 +62,7 @@ class GetOptions(NamedTuple):
 
     @property
     def revision(self) -> int:
-        return _revision(self.resource_version)
+        return parse_revision(self.resource_version)
 
 
 class ListOptions(NamedTuple):
@@ -117,7 +117,7 @@ class ListOptions(NamedTuple):
 
     @property
     def revision(self) -> int:
-        return _revision(self.resource_version)
+        return parse_revision(self.resource_version)
 
     @property
     def is_exact(self) -> bool:

@@ -37,7 +37,7 @@ SCALARS: Final[dict[str, tuple[str, tuple[type, ...]]]] = {
 }
 
 # Most values are strings, and most of the others booleans: they are right if they have this type.
-EXACT: Final[dict[str, type]] = {"s": str, "t": str, "T": str, "b": bool}
+EXACT: Final[dict[str, type]] = {"s": str, "b": bool}
 _ZEROS: Final[dict[str, Any]] = {
     "s": "", "i": 0, "I": 0, "b": False, "n": 0, "y": "", "o": 0, "q": "0",
 }  # fmt: skip

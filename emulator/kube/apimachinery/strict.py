@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import functools
 import json
 import math
 import re
@@ -27,6 +28,7 @@ from podwire.emulator.kube.apimachinery.shapes import (
     go_type,
     zero,
 )
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,6 +44,15 @@ MAX_VALUES: Final = 100_000
 # ones are looked at each time.
 MAX_KNOWN_SPECS: Final = 16
 MAX_KNOWN_SPEC_BYTES: Final = 8 * 1024
+# Timestamps that were found right: those of the last seconds occur in many writes.
+MAX_KNOWN_TIMES: Final = 256
+_CLOCK: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d"
+_ZONE: Final = r"(Z|[+-]\d\d:\d\d)"
+# Go's layout and its pattern, for Time and MicroTime.
+_TIMES: Final = {
+    "t": ("2006-01-02T15:04:05Z07:00", re.compile(rf"{_CLOCK}(\.\d{{1,30}})?{_ZONE}")),
+    "T": ("2006-01-02T15:04:05.000000Z07:00", re.compile(rf"{_CLOCK}\.\d{{6}}{_ZONE}")),
+}
 _POD_SPEC: Final = "@core.v1.PodSpec"
 _INT_RANGE = {"i": 1 << 31, "I": 1 << 63}
 _NOT_BASE64: Final = re.compile(r"[^A-Za-z0-9+/=]")
@@ -198,7 +209,9 @@ class _Walker:
                     )
             elif value is not None:
                 code = codes[key]
-                if code[0] == "@" and type(value) is dict and code != _POD_SPEC:
+                if code in _TIMES and type(value) is str:
+                    _check_time(value, code)
+                elif code[0] == "@" and type(value) is dict and code != _POD_SPEC:
                     inner = self._shapes.type(code[1:])
                     if inner is not None:
                         self.struct(value, inner, f"{path}{key}.", f"{stack}{key}.")
@@ -275,6 +288,8 @@ class _Walker:
             self._wrong(value, code, stack, owner)
         if not isinstance(value, allowed):
             self._wrong(value, code, stack, owner)
+        if code in _TIMES:
+            _check_time(value, code)
         if code == "y":
             _check_base64(value)
         bound = _INT_RANGE.get(code)
@@ -298,6 +313,13 @@ def _text_of(value: Object) -> bytes:
         return fast_json.dumps(value, option=fast_json.OPT_PASSTHROUGH_SUBCLASS)
     except TypeError:
         return b""
+
+
+@functools.lru_cache(maxsize=MAX_KNOWN_TIMES)
+def _check_time(text: str, code: str) -> None:
+    layout, pattern = _TIMES[code]
+    if not pattern.fullmatch(text) or parse_rfc3339(text) is None:
+        raise DecodeError(f'parsing time {quote(text)} as "{layout}": cannot parse it')
 
 
 def _check_base64(text: str) -> None:

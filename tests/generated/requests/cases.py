@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+import yaml
+
+from podwire.emulator.kube.apimachinery.objects import dig
 from tests.generated.requests import bodies, options
 from tests.generated.requests.dice import Dice
 from tests.generated.requests.kinds import FIXTURES, KINDS, NEW, TARGET
@@ -189,6 +192,20 @@ def request_of(case: Case) -> Request:
     return replace(request, query=_only_own(request.query)) if case.is_shared else request
 
 
+def _hangs_kubernetes(kind: Kind, request: Request) -> bool:
+    """Return whether a request creates a Service without a name.
+
+    kube-apiserver 1.34 then tries every address of the range, and allocates no other meanwhile.
+    """
+    if kind.name != "Service" or request.method != "POST" or request.body is None:
+        return False
+    try:
+        sent = yaml.safe_load(request.body.text())
+    except yaml.YAMLError:
+        return False
+    return not (dig(sent, "metadata", "name") or dig(sent, "metadata", "generateName"))
+
+
 def generate(seed: int) -> Case:
     """Return the case of a seed."""
     dice = Dice(seed)
@@ -200,6 +217,8 @@ def generate(seed: int) -> Case:
     kind = KINDS[dice.weighted({kind.name: kind.weight for kind in kinds})]
     verb = dice.weighted(_SUBRESOURCE_VERBS.get(subresource, _PART_VERBS) if subresource else VERBS)
     request = _request(dice, kind, verb, subresource)
+    while _hangs_kubernetes(kind, request):
+        request = _request(dice, kind, verb, subresource)
     request = replace(request, headers=options.headers(dice, request.content_type))
     is_collection = request.path.endswith(f"/{kind.plural}") and request.method != "POST"
     # A write that creates needs more than its own verb.

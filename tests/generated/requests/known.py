@@ -22,8 +22,10 @@ KNOWN: Final = (
     ),
     Known(
         r"^\S+ /(status|ephemeralcontainers|approval)( answer)?: .*"
-        r"\.managedFields\..*(f:metadata|f:containers)",
-        "Kubernetes also records the changes that a subresource then discards.",
+        r"\.managedFields\..*(f:metadata|f:spec\.f:(?!ephemeral))"
+        r"|\.managedFields\..*f:deletion(Timestamp|GracePeriodSeconds)"
+        r"|^\S+ /ephemeralcontainers.*\.managedFields\.\S+ \w+ status: ours \{",
+        "Kubernetes also records the changes that it then discards.",
     ),
     Known(
         r"^\S+ /scale( answer)?: ours (adds \.metadata\.managedFields .*\.f:(replicas|shards): "
@@ -31,16 +33,20 @@ KNOWN: Final = (
         "A scale that changes nothing is not stored. Kubernetes then rewrites the managers.",
     ),
     Known(
+        r"^apply /scale: ours 400, real 200: Kubernetes cannot apply",
+        "Kubernetes fails every apply to a custom resource's scale but one that sets nothing.",
+    ),
+    Known(
         r"^\S+ /scale answer: ours differs in \.columnDefinitions",
         "All Scales have one Table. Kubernetes describes the columns of custom ones differently.",
     ),
     Known(
-        r"^create /(token answer|eviction): ours (adds|lacks) \.metadata\.managedFields",
+        r"^create /(token answer|eviction): ours (adds|lacks|differs in) \.metadata\.managedFields",
         "A TokenRequest is not stored, and the server's own writes have no field manager.",
     ),
     Known(
-        r"^create /eviction: .*\.status\.conditions: .*DisruptionTarget.*\(both refused\)$",
-        "A refused request changes nothing. Kubernetes marks the pod before it checks the options.",
+        r"^create /eviction: .*after: \S+ a \.status\..*\(both refused\)$",
+        "A refused request changes nothing. Kubernetes marks the pod and charges its budget first.",
     ),
     Known(
         r'^watch answer: .*\.sequence: ours "(.*)(DELETED (\S+).*)", real "\1MODIFIED \3 \2"',
@@ -56,9 +62,14 @@ KNOWN: Final = (
     ),
     Known(
         r"^[^|]*: ours \d+, real 406: … Not Acceptable|^[^|]*: ours (406, real 4|4\d\d, real 406)"
-        r"|^(delete|watch): ours 406, real 200|\(both 406\)$",
+        r"|^(delete|watch|create /(binding|eviction)): ours 406, real 20|\(both 406\)$"
+        r"|^get /log: ours 204, real 500: object does not implement",
         "The Accept header is checked once, before the work, and may say application/*. Kubernetes "
         "checks parts of it earlier, and others after its write.",
+    ),
+    Known(
+        r"-patch /status: ours 422, real 200: patch: Invalid value: …: Endpoints in version",
+        "No patch may change the kind. Kubernetes ignores that in a custom resource's status.",
     ),
     Known(
         r"^apply /scale: ours 400, real 409: Apply failed|^wrong-method: ours 405, real 415",

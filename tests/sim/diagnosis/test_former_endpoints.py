@@ -24,6 +24,10 @@ async def test_the_other_endpoints_are_still_tried(podwire_cluster: Cluster) -> 
     replicas = await sh(cluster, "node-1", f"{kubectl} get pods -l k8s-app=kube-dns -o json")
     former, listed = json.loads(replicas)["items"]
     address = (await cluster.get("service/kube-dns", namespace="kube-system"))["spec"]["clusterIP"]
+    await cluster.until(
+        lambda: sh(cluster, "node-0", "iptables-save -t nat"),
+        lambda rules: all(f"{each['status']['podIP']}:53" in rules for each in (former, listed)),
+    )
     await sh(cluster, "node-0", f"iptables -I FORWARD -d {listed['status']['podIP']} -j DROP")
     async with cluster.cut("node-0", "controlplane", may_miss=True):
         await sh(cluster, "node-1", f"{kubectl} label pod {listed['metadata']['name']} kept=yes")

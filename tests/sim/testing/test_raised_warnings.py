@@ -14,9 +14,9 @@ pytestmark = [
 
 
 async def test_the_whole_manifest_is_applied(podwire_cluster: Cluster) -> None:
-    doubtful = pod("twice")
-    doubtful["spec"]["containers"][0]["env"] = [{"name": "A", "value": each} for each in "12"]
-    with pytest.raises(PodwireWarning, match="pods/twice: "):
+    doubtful = pod("milli")
+    doubtful["spec"]["containers"][0]["resources"] = {"requests": {"memory": "100m"}}
+    with pytest.raises(PodwireWarning, match="pods/milli: "):
         await podwire_cluster.apply([doubtful, pod("web")])
     assert await podwire_cluster.get("pod/web")
 

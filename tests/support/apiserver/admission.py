@@ -44,6 +44,12 @@ class Client:
 
     async def create(self, path: str, name: str, **fields: Any) -> Obj:
         meta = {"name": name, **fields.pop("metadata", {})}
+        if "example.com/" in path:  # a custom resource must name its type
+            listed = await self.ask("GET", path)
+            fields |= {
+                "apiVersion": listed["apiVersion"],
+                "kind": listed["kind"].removesuffix("List"),
+            }
         return await self.ask("POST", path, {"metadata": meta, **fields})
 
 

@@ -124,6 +124,7 @@ async def test_each_version_has_its_own_fields(tmp_path: Path) -> None:
             while (await ask("GET", "v2")).get("kind") != "LinkList":
                 await asyncio.sleep(0)
         link = {"metadata": {"name": "a"}, "spec": {"address": "db:1"}}
+        link |= {"apiVersion": "example.com/v1", "kind": "Link"}
         made = await ask("POST", "v1", json=link)
         seen = await ask("GET", "v2", "/a")
         assert seen["spec"] == {"host": "db", "port": "1"}

@@ -158,7 +158,8 @@ async def test_no_request_body_blocks_the_event_loop(client: Client) -> None:
     for name, (media, body, code) in BODIES.items():
         await client.time(name, CONFIG_MAPS, body, code, media)
     for name, (body, code) in WIDGET_BODIES.items():
-        await client.time(name, WIDGETS, body, code)
+        typed = b'{"apiVersion":"example.com/v1","kind":"Widget",%b' % body[1:]
+        await client.time(name, WIDGETS, typed, code)
     assert max(client.stretches.values()) < MAX_STRETCH_S, client.stretches
 
 

@@ -159,10 +159,12 @@ def _validate(obj: Object) -> list[FieldError]:
 def _condition(obj: Object) -> str:
     """``Approved,Issued`` as kubectl shows it."""
     kinds = [str(each.get("type")) for each in items(obj, "status", "conditions")]
-    found: list[str] = [kind for kind in _OUTCOMES if kind in kinds]
+    found = [next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")]
+    if "Failed" in kinds:
+        found.append("Failed")
     if dig(obj, "status", "certificate"):
         found.append("Issued")
-    return ",".join(found) or "Pending"
+    return ",".join(found)
 
 
 def _row(obj: Object, now: float) -> list[Any]:

@@ -9,6 +9,7 @@ from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printe
 from podwire.emulator.kube.apimachinery.kinds.amounts import check_count_or_share, check_share
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
 from podwire.emulator.kube.apimachinery.kinds.statuses import counts, validate_conditions
+from podwire.emulator.kube.apimachinery.names import path_segment
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
@@ -72,6 +73,7 @@ KIND: Final = ResourceType(
         _row,
     ),
     strategy=Strategy(
+        validate_name=path_segment,
         validate=_validate,
         has_generation=True,
         allow_unconditional_update=False,

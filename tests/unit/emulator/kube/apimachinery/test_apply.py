@@ -17,6 +17,7 @@ from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 from podwire.emulator.kube.apimachinery.schema.shapes import ROOT, schema_shapes
 from podwire.emulator.kube.apimachinery.status import StatusError
 
+NOW, LATER = "2030-01-01T00:00:00Z", "2030-01-02T00:00:00Z"
 DEPLOYMENTS = Registry(load_kinds()).get("apps", "v1", "deployments")
 ALICE = Manager("alice", "Apply", "apps/v1")
 BOB = Manager("bob", "Apply", "apps/v1")
@@ -32,13 +33,13 @@ def manifest(*containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
 def apply(
     live: dict[str, Any] | None, wanted: dict[str, Any], who: Manager, *, force: bool = False
 ) -> dict[str, Any]:
-    return serverside.apply(DEPLOYMENTS, live, wanted, who, "T", shapes(), force=force)
+    return serverside.apply(DEPLOYMENTS, live, wanted, who, NOW, shapes(), force=force)
 
 
 def update(live: dict[str, Any], who: Manager, **spec: Any) -> dict[str, Any]:
     new = copy_json(live)
     new["spec"].update(spec)
-    serverside.record_update(DEPLOYMENTS, live, new, who, "T", shapes())
+    serverside.record_update(DEPLOYMENTS, live, new, who, NOW, shapes())
     found: dict[str, Any] = new
     return found
 
@@ -154,7 +155,7 @@ def test_managers_share_the_lists_of_custom_resources() -> None:
     def put(live: dict[str, Any] | None, who: Manager, *items: dict[str, Any]) -> dict[str, Any]:
         kind = {"apiVersion": "example.com/v1", "kind": "Widget"}
         wanted = {**kind, "metadata": {"name": "w"}, "spec": {"parts": list(items)}}
-        return serverside.apply(widgets, live, wanted, who, "T", types, force=False)
+        return serverside.apply(widgets, live, wanted, who, NOW, types, force=False)
 
     obj = put(None, ALICE, {"id": "a", "size": 1})
     obj = put(obj, BOB, {"id": "b", "size": 1})
@@ -177,7 +178,7 @@ def test_kubectl_goes_from_client_side_to_server_side_apply_without_conflicts() 
     first = manifest({"name": "c", "image": "i"}, replicas=1)
     made = with_annotation(first, first)
     client = Manager("kubectl-client-side-apply", "Update", "apps/v1")
-    serverside.record_update(DEPLOYMENTS, None, made, client, "T", shapes())
+    serverside.record_update(DEPLOYMENTS, None, made, client, NOW, shapes())
     kubectl = Manager("kubectl", "Apply", "apps/v1")
     second = manifest({"name": "c", "image": "new"}, replicas=2)
     obj = apply(made, second, kubectl)
@@ -231,13 +232,13 @@ def test_an_apply_keeps_its_time_unless_the_defaulted_object_changes() -> None:
     def time_after(cpu: str) -> str:
         wanted = manifest({"name": "c", "resources": {"limits": {"cpu": cpu}}, "env": []})
         wanted["spec"]["strategy"] = {"type": None}
-        obj = serverside.apply(DEPLOYMENTS, live, wanted, ALICE, "later", shapes(), force=False)
+        obj = serverside.apply(DEPLOYMENTS, live, wanted, ALICE, LATER, shapes(), force=False)
         return str(obj["metadata"]["managedFields"][0]["time"])
 
     live = manifest({"name": "c", "resources": {"limits": {"cpu": "0.5"}}}, strategy={"type": None})
     live = drop_nulls(apply(None, live, ALICE))
     DEPLOYMENTS.strategy.set_defaults(live)
-    assert [time_after(cpu) for cpu in ("0.5", "0.6")] == ["T", "later"]
+    assert [time_after(cpu) for cpu in ("0.5", "0.6")] == [NOW, LATER]
 
 
 @pytest.mark.parametrize(
