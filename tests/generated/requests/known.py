@@ -37,12 +37,16 @@ KNOWN: Final = (
         "Kubernetes fails every apply to a custom resource's scale but one that sets nothing.",
     ),
     Known(
-        r"^\S+ /scale answer: ours differs in \.columnDefinitions",
+        r"^\S+ /scale answer: ours differs in \.(columnDefinitions|rows.*ours 0, real null)",
         "All Scales have one Table. Kubernetes describes the columns of custom ones differently.",
     ),
     Known(
         r"^create /(token answer|eviction): ours (adds|lacks|differs in) \.metadata\.managedFields",
         "A TokenRequest is not stored, and the server's own writes have no field manager.",
+    ),
+    Known(
+        r'^create /token answer: ours lacks \.metadata\.ownerReferences.*real ""',
+        "Go's zero values inside the items of lists are not added.",
     ),
     Known(
         r"^create /eviction: .*after: \S+ a \.status\..*\(both refused\)$",

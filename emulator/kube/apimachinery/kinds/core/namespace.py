@@ -20,10 +20,16 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
+def _add_name_label(obj: Object, _: Object | None = None) -> list[FieldError]:
+    if name := name_of(obj):
+        sub(obj["metadata"], "labels")["kubernetes.io/metadata.name"] = name
+    return []
+
+
 def _set_defaults(obj: Object) -> None:
-    meta = sub(obj, "metadata")
-    if meta.get("name"):
-        sub(meta, "labels")["kubernetes.io/metadata.name"] = meta["name"]
+    """The author owns the label, unless the server generates the name."""
+    if not dig(obj, "metadata", "generateName"):
+        _add_name_label(obj)
 
 
 def _prepare_for_create(obj: Object) -> None:
@@ -55,7 +61,7 @@ def _finalize(new: Object, old: Object) -> Object:
     kept = items(old, "spec", "finalizers")
     if found := [error for error in _validate(out) if error.value not in kept]:
         raise errors.invalid(KIND.kind, KIND.group, name_of(old), found)
-    _set_defaults(out)
+    _add_name_label(out)
     return out
 
 
@@ -65,7 +71,7 @@ def _prepare_for_delete(obj: Object) -> None:
 
 
 def _prepare_status(new: Object, _old: Object, _now: float) -> None:
-    _set_defaults(new)
+    _add_name_label(new)
     new["status"]["phase"] = new["status"].get("phase") or "Active"
 
 
@@ -93,6 +99,7 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         validate_name=dns1123_label,
         set_defaults=_set_defaults,
+        begin=_add_name_label,
         prepare_for_create=_prepare_for_create,
         prepare_for_update=_prepare_for_update,
         prepare_for_delete=_prepare_for_delete,
