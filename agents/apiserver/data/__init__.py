@@ -1,1 +1,1 @@
-"""Generated OpenAPI documents and type tables, and their generators."""
+"""The OpenAPI documents and type tables that ``tools/api_data`` builds, and the default roles."""

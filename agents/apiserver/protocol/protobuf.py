@@ -2,7 +2,7 @@
 
 kubectl 1.32 and later sends typed objects in this format: ``k8s\\0``, then ``runtime.Unknown``
 (apimachinery/pkg/runtime/generated.proto).  The message tables are in ``data/protobuf.json.gz``;
-``data/messages.py`` describes their format.
+``tools/api_data/messages.py`` describes their format.
 """
 
 from __future__ import annotations

@@ -8,13 +8,9 @@ from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.rbac.core import reviews, writes
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
-from podwire.agents.apiserver.rbac.core.defaults import (
-    MASTERS,
-)
+from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
-from podwire.agents.apiserver.rbac.core.nodes import (
-    GROUP as NODES,
-)
+from podwire.agents.apiserver.rbac.core.nodes import GROUP as NODES
 from podwire.agents.apiserver.rbac.core.nodes import (
     NodePods,
     decide_for_node,

@@ -21,9 +21,9 @@ from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, forbidden_error
 from podwire.agents.apiserver.upstream.extensions.core import webhooks
 from podwire.agents.apiserver.upstream.extensions.core.api_services import JOURNAL_RESOURCE, METRICS
-from podwire.agents.apiserver.upstream.extensions.core.paths import Target, target_of
 from podwire.agents.apiserver.upstream.extensions.journal_objects import RealObjects, access_review
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.routes import Route
 from podwire.emulator.kube.apimachinery.status import no_such_path, unauthorized, unavailable
 from podwire.emulator.kube.changes.protocol import JOURNAL_GROUP, JOURNAL_PATH, RUNS_PATH
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -51,6 +51,18 @@ _OPENAPI: Final = {
 }
 
 
+def target_of(request: Request) -> Route | None:
+    """Return the route of a path below ``/apis/GROUP/VERSION``; that of discovery has no resource.
+
+    A path with an empty segment has none: the built-in router would skip that segment, and so serve
+    something other than what the real API server has authorized.
+    """
+    parts = request.path.strip("/").split("/")
+    if len(parts) < 3 or parts[0] != "apis" or "" in parts:
+        return None
+    return request.route or Route("get", parts[1], parts[2], "")
+
+
 class AggregatedApis:
     """Passes requests for its groups to the built-in API server's handlers."""
 
@@ -72,7 +84,8 @@ class AggregatedApis:
         """Serve a request that the real API server forwards; raises StatusError."""
         if http.path in _OPENAPI:
             return respond(_OPENAPI[http.path])
-        target = target_of(http.path)
+        request = Request.from_http(http)
+        target = target_of(request)
         if target is None or target.group not in (*_OWN_GROUPS, *self._stored_groups):
             raise no_such_path()
         # The built-in server's own protocols are upgrades, at any path.
@@ -82,11 +95,10 @@ class AggregatedApis:
         if user is None:
             raise unauthorized()
 
-        request = Request.from_http(http)
         if target.group == JOURNAL_GROUP:
             return await self._serve_journal(request, user, target)
         is_read = http.method in ("GET", "HEAD")
-        if not target.plural or (is_read and target.group != METRICS.group):
+        if not target.resource or (is_read and target.group != METRICS.group):
             return await self._parts.handler.handle(request, user)
         if http.method == "PATCH" and bodies.media_type(request) == APPLY:
             await self._authorize_creation(target, user)
@@ -98,10 +110,10 @@ class AggregatedApis:
             return await self._parts.handler.handle(request, user)
 
     async def _serve_journal(
-        self, request: Request, user: UserInfo, target: Target
+        self, request: Request, user: UserInfo, target: Route
     ) -> web.StreamResponse:
         """Serve the journal of changes, and the discovery of its group."""
-        if not target.plural:
+        if not target.resource:
             version = f"{target.group}/{target.version}"
             document = {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version}
             return respond({**document, "resources": [JOURNAL_RESOURCE]})
@@ -112,17 +124,17 @@ class AggregatedApis:
         journal, now = self._parts.recorder.journal, self._parts.objects.now()
         return await serve_journal(request, user, journal, self._journal_objects, now)
 
-    async def _authorize_creation(self, target: Target, user: UserInfo) -> None:
+    async def _authorize_creation(self, target: Route, user: UserInfo) -> None:
         """Raise StatusError 403 if a server-side apply would create what its user may not.
 
         The real API server has authorized only the verb patch.
         """
-        resource = self._parts.registry.get(target.group, target.version, target.plural)
+        resource = self._parts.registry.get(target.group, target.version, target.resource)
         await self._parts.cache.fresh()
         if self._parts.objects.peek(resource, target.namespace, target.name) is not None:
             return
         attributes = Attributes(
-            "create", target.group, target.plural, namespace=target.namespace, name=target.name
+            "create", target.group, target.resource, namespace=target.namespace, name=target.name
         )
         fields = ("verb", "group", "resource", "namespace", "name")
         wanted = access_review(user, {field: getattr(attributes, field) for field in fields})
@@ -136,19 +148,19 @@ class AggregatedApis:
     def _core(self, plural: str) -> ResourceType:
         return self._parts.registry.get("", "v1", plural)
 
-    async def _fetch_measured(self, target: Target) -> None:
+    async def _fetch_measured(self, target: Route) -> None:
         await self._copies.fetch(self._core("nodes"))
-        if target.plural == "pods":
+        if target.resource == "pods":
             await self._copies.fetch(self._core("pods"), target.namespace, target.name)
 
-    async def _fetch_namespace(self, target: Target) -> None:
+    async def _fetch_namespace(self, target: Route) -> None:
         if target.namespace:
             await asyncio.gather(
                 self._copies.fetch(self._core("namespaces"), name=target.namespace),
                 self._copies.fetch(self._core("resourcequotas"), target.namespace),
             )
 
-    async def _fetch_admission(self, target: Target) -> None:
+    async def _fetch_admission(self, target: Route) -> None:
         """Copy the webhooks and policies, and the objects that they need for the target's group."""
         mutating, validating, policies, _ = await asyncio.gather(
             *map(self._fetch_configurations, (MUTATING, VALIDATING, _POLICIES, BINDINGS))

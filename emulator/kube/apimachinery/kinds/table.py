@@ -42,7 +42,7 @@ what else can differ by kind.  ``podspec/`` and this package's modules have what
 share: ``workload`` for whatever creates pods from a template, ``labelselector``, ``ports``.
 
 A kind that Kubernetes has, too, names its type in ``schema``; its fields and documents are in
-``agents/apiserver/data``, which ``python -m podwire.agents.apiserver.data.generate`` generates for
+``agents/apiserver/data``, which ``python -m tools.api_data`` generates for
 all kinds of this table.
 
 A kind of another package is named by its module: ``ApiServerConfig(…,

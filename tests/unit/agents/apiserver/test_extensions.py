@@ -12,17 +12,19 @@ import pytest
 from podwire.agents.apiserver.aggregation.core import identity
 from podwire.agents.apiserver.aggregation.core.groups import MANAGED, served_here
 from podwire.agents.apiserver.config import UserInfo, ValidationResult
+from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.cache import Cache
+from podwire.agents.apiserver.upstream.extensions.aggregated import target_of
 from podwire.agents.apiserver.upstream.extensions.copies import Copies
 from podwire.agents.apiserver.upstream.extensions.core import api_services, ownership, webhooks
 from podwire.agents.apiserver.upstream.extensions.core.definitions import APPROVAL, storable
-from podwire.agents.apiserver.upstream.extensions.core.paths import Target, target_of
 from podwire.agents.apiserver.upstream.extensions.root_store import RootStore
 from podwire.agents.apiserver.upstream.extensions.webhook import Webhook
 from podwire.agents.controllers.notemulated import core as not_emulated
 from podwire.agents.controllers.notemulated import scope
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.routes import Route
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
 from podwire.emulator.kube.client.errors import ApiError
@@ -42,19 +44,15 @@ LOG = logging.getLogger("test")
 @pytest.mark.parametrize(
     ("path", "target"),
     [
-        ("/apis/g/v1", Target("g", "v1")),
-        ("/apis/g/v1/pools", Target("g", "v1", "", "pools")),
-        ("/apis/g/v1/pools/a/status", Target("g", "v1", "", "pools", "a")),
-        ("/apis/g/v1/namespaces/n/sets", Target("g", "v1", "n", "sets")),
-        ("/apis/g/v1/namespaces/n/sets/a/status", Target("g", "v1", "n", "sets", "a")),
-        ("/apis/g/v1/namespaces/n", Target("g", "v1", "", "namespaces", "n")),
+        ("/apis/g/v1", Route("get", "g", "v1", "")),
+        ("/apis/g/v1/namespaces/n/sets/a", Route("get", "g", "v1", "sets", "n", "a")),
         ("/apis/g/v1/namespaces//sets", None),
         ("/apis/g", None),
         ("/api/v1/secrets", None),
     ],
 )
-def test_a_path_names_its_target(path: str, target: Target | None) -> None:
-    assert target_of(path) == target
+def test_a_path_names_its_target(path: str, target: Route | None) -> None:
+    assert target_of(Request.in_memory("GET", path)) == target
 
 
 def test_a_user_is_read_from_the_headers_that_a_front_proxy_writes() -> None:

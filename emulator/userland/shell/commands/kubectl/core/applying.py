@@ -57,7 +57,7 @@ def migration(live: Object, manager: str) -> Object | None:
     metadata = live["metadata"]
     entries = metadata.get("managedFields") or []
     of_object = [each for each in entries if not each.get("subresource")]
-    record = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
+    record: Object = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
     earlier = [
         each
         for each in of_object

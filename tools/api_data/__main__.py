@@ -1,6 +1,6 @@
-"""Build this folder's data files from upstream's published definitions.
+"""Build the files in ``agents/apiserver/data`` from upstream's published definitions.
 
-    python -m podwire.agents.apiserver.data.generate --go SRC/k8s.io --served DIR
+    python -m tools.api_data --go SRC/k8s.io --served DIR
         --definitions OLD.json NEW.json
 
 The definitions are the files ``v1.34.0-local/_definitions.json`` and ``v1.36.0-local/…`` of PyPI's
@@ -24,13 +24,15 @@ import json
 from pathlib import Path
 from typing import Any
 
-from podwire.agents.apiserver.data import gnostic, messages
+from podwire.agents.apiserver import data
+from podwire.agents.apiserver.data import gnostic
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.release import VERSION
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
+from tools.api_data import messages
 
-HERE = Path(__file__).parent
+DATA = Path(data.__file__).parent
 EXTRA_KINDS = (
     "io.k8s.apimachinery.pkg.apis.meta.v1.Status",
     "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions",
@@ -294,10 +296,10 @@ def main() -> None:
             }
             all_paths |= paths
             stem = f"apis__{group}__{version}" if group else f"api__{version}"
-            write_gz(HERE / "openapi_v3" / f"{stem}.json.gz", compact(document))
+            write_gz(DATA / "openapi_v3" / f"{stem}.json.gz", compact(document))
     types[_META + "Patch"] = defs[_META + "Patch"]
-    write_gz(HERE / "openapi_v2.pb.gz", gnostic.encode(types, all_paths))
-    path = HERE / "protobuf.json.gz"
+    write_gz(DATA / "openapi_v2.pb.gz", gnostic.encode(types, all_paths))
+    path = DATA / "protobuf.json.gz"
     found = json.loads(gzip.decompress(path.read_bytes()))
     if args.go is not None:
         found = messages.build(args.go, registry)
@@ -307,7 +309,7 @@ def main() -> None:
     add_key_defaults(shapes, args.served)
     for name, shape in shapes.items():
         add_empty_fields(shape, name, found)
-    write_gz(HERE / "shapes.json.gz", compact(shapes))
+    write_gz(DATA / "shapes.json.gz", compact(shapes))
 
 
 if __name__ == "__main__":
