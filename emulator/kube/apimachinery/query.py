@@ -1,6 +1,6 @@
 """Converts between a URL's query and typed options, by the rules of Kubernetes' parameter codec.
 
-An options type is a NamedTuple or a dataclass whose fields all have defaults.  The field
+An options type is a NamedTuple or a frozen dataclass whose fields all have defaults.  The field
 ``grace_period_seconds`` is the parameter ``gracePeriodSeconds``, and its annotation selects the
 conversion.  As upstream, unknown parameters are ignored, and the first of repeated ones counts.
 
@@ -76,9 +76,15 @@ class _Parameter(NamedTuple):
 
 
 @functools.cache
+def _defaults(kind: Any) -> object:
+    """Return the options of an empty query, which all requests can share."""
+    return kind()
+
+
+@functools.cache
 def _parameters(kind: Any) -> dict[str, _Parameter]:
     """Return the parameters of an options type, by their names in a query."""
-    defaults, found = kind(), {}
+    defaults, found = _defaults(kind), {}
     for field, annotation in get_type_hints(kind).items():
         first, *others = field.rstrip("_").split("_")
         name = first + "".join(_WORDS.get(word) or word.capitalize() for word in others)
@@ -89,7 +95,7 @@ def _parameters(kind: Any) -> dict[str, _Parameter]:
 def decode[T](kind: type[T], query: MultiMapping[str]) -> T:
     """Return the options in a query; raises StatusError 400 for a value of the wrong type."""
     if not query:
-        return kind()
+        return cast("T", _defaults(cast("Hashable", kind)))
     values = {
         parameter.field: parameter.convert(query.getall(name))
         for name, parameter in _parameters(cast("Hashable", kind)).items()

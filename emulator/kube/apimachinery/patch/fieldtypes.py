@@ -112,7 +112,7 @@ def type_of(name: str, shapes: Shapes) -> FieldType:
 
 def misfit(value: Any, type_: FieldType) -> str:
     """Return what is wrong with the types and the keys of a manifest, or ""."""
-    found = [*_misfits(value, type_, "")]
+    found = [*_misfits(value, type_)]
     return "\n  ".join(("errors:", *found)) if len(found) > 1 else "".join(found)
 
 
@@ -130,42 +130,44 @@ def refused_nulls(value: Any, type_: FieldType, path: str) -> Iterator[fe.FieldE
             yield from refused_nulls(each, inner, place)
 
 
-def _misfits(value: Any, type_: FieldType, path: str) -> Iterator[str]:
+def _misfits(value: Any, type_: FieldType) -> Iterator[str]:
+    """Yield each problem after its path below the value, so that only problems cost a path."""
     code = type_.code
     if value is None or code == "x":
         return
     if code[0] == "[":
         if isinstance(value, list):
-            yield from _misfit_items(value, type_, path)
+            yield from _misfit_items(value, type_)
         else:
-            yield f"{path}: expected list, got &{{{_in_go(value)}}}"
+            yield f": expected list, got &{{{_in_go(value)}}}"
     elif code in _SCALARS:
         wanted, types = _SCALARS[code]
         if type(value) not in types:
-            yield f"{path}: expected {wanted}, got {_shown(value, wanted)}"
+            yield f": expected {wanted}, got {_shown(value, wanted)}"
     elif not isinstance(value, dict):
-        yield f"{path}: expected map, got &{{{_in_go(value)}}}"
+        yield f": expected map, got &{{{_in_go(value)}}}"
     else:
         for key, each in value.items():
             if type_.is_closed and key not in type_.fields:
-                yield f"{path}.{key}: field not declared in schema"
+                yield f".{key}: field not declared in schema"
                 return
-            yield from _misfits(each, type_.member(key), f"{path}.{key}")
+            for problem in _misfits(each, type_.member(key)):
+                yield f".{key}{problem}"
 
 
-def _misfit_items(items: list[Any], type_: FieldType, path: str) -> Iterator[str]:
+def _misfit_items(items: list[Any], type_: FieldType) -> Iterator[str]:
     seen: set[str] = set()
     for at, item in enumerate(items):
-        element = f"[{at}]"
+        key = ""
         if type_.has_items:
             if why := _why_without_key(item, type_):
-                yield f"{path}: element {at}: associative list {why}"
+                yield f": element {at}: associative list {why}"
                 return
-            element = fieldset.text((type_.key_of(item),))
-            if element in seen:
-                yield f"{path}: duplicate entries for key {element}"
-            seen.add(element)
-        yield from _misfits(item, type_.element, path + element)
+            if (key := type_.key_of(item)) in seen:
+                yield f": duplicate entries for key {fieldset.text((key,))}"
+            seen.add(key)
+        for problem in _misfits(item, type_.element):
+            yield (fieldset.text((key,)) if key else f"[{at}]") + problem
 
 
 def _why_without_key(item: Any, type_: FieldType) -> str:

@@ -167,14 +167,14 @@ def apply(
         for raw in owners.values():
             owned = union(owned, raw["fieldsV1"])
         merged = _pruned(merged, last, owned, type_)
-    changed, removed = typed.compare(live, merged, type_, is_applied=True)
     # Upstream would not have stored these empty values, so the apply adds them.
     omitted = fieldset.intersection(typed.omitted_fields(live, type_), named)
-    changed = _ownable(union(changed, omitted), resource, subresource)
-    removed = _ownable(removed, resource, subresource)
-    if not force:
-        _check_conflicts(resource, live, changed, owners, manager, type_)
-    managers.release(owners, union(changed, removed))
+    if owners:
+        changed, removed = typed.compare(live, merged, type_, is_applied=True)
+        changed = _ownable(union(changed, omitted), resource, subresource)
+        if not force:
+            _check_conflicts(resource, live, changed, owners, manager, type_)
+        managers.release(owners, union(changed, _ownable(removed, resource, subresource)))
     out = _decoded(resource, merged, shapes)
     if resource.schema == ROOT:
         _check_nulls(resource, live, out, subresource, type_)
