@@ -117,7 +117,7 @@ def run_user_tests(tmp_path: Path, time: str, *options: str) -> subprocess.Compl
 def test_a_warning_in_the_cluster_fails_no_test(time: str, tests: str, tmp_path: Path) -> None:
     done = run_user_tests(tmp_path, time, "-k", tests)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert {*(tmp_path / "calls").read_text().split()} == {"read_object", "run_command"}
+    assert {*(tmp_path / "calls").read_text().split()} == {"create", "run_command"}
     assert "DeprecationWarning: planted" not in done.stdout
     assert ("UserWarning: planted" in done.stdout) == (time == "virtual")
 

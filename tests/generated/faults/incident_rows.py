@@ -45,6 +45,8 @@ async def _measure(
     name: str, peer: Peer, port: int, datagrams: int, scene: Scene, case: Case
 ) -> list[str]:
     nodes, probability = case.values["incident-nodes"], case.values["probability"]
+    # After an earlier case, the node's rules may still have the endpoint of a deleted pod.
+    await scene.cluster.until(lambda: _count_losses(peer, port, datagrams), lambda lost: not lost)
     async with scene.cluster.incident(
         name, _NODES[nodes], probability=int(probability), may_miss=nodes == "other"
     ):
