@@ -82,7 +82,7 @@ def read_ingress(ingress: Object) -> Reading:
 
 def _as_stored(obj: Object, *, is_dump: bool) -> Object:
     """Return a copy without status, and with the metadata that the API server would assign."""
-    assigned = {"uid": "0", "creationTimestamp": ""}
+    assigned = {"uid": "0", "creationTimestamp": "1970-01-01T00:00:00Z"}
     if is_dump:
         assigned["resourceVersion"] = "1"
     copy: Object = copy_json(obj)
