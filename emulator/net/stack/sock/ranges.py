@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from operator import itemgetter
 
 _END = itemgetter(1)
@@ -53,19 +53,32 @@ class RangeSet:
         self.ranges.clear()
         self.total = 0
 
-    def covered(self, start: int, end: int) -> int:
-        """Number of positions of [start, end) that are in the set."""
-        return sum(
-            max(0, min(end, have_end) - max(start, have_start))
-            for have_start, have_end in self.ranges
-        )
+    def remove(self, start: int, end: int) -> None:
+        """Take [start, end) out."""
+        ranges = self.ranges
+        first = last = bisect_right(ranges, start, key=_END)
+        kept: list[tuple[int, int]] = []
+        while start < end and last < len(ranges) and ranges[last][0] < end:
+            left, right = ranges[last]
+            self.total -= min(right, end) - max(left, start)
+            if left < start:
+                kept.append((left, start))
+            if end < right:
+                kept.append((end, right))
+            last += 1
+        ranges[first:last] = kept
 
-    def next_gap(self, start: int, end: int) -> tuple[int, int] | None:
-        """The first hole at or after ``start`` and before ``end``."""
-        for have_start, have_end in self.ranges:
-            if start < have_start:
-                break
-            start = max(start, have_end)
-        else:
-            return (start, end) if start < end else None
-        return (start, min(end, have_start)) if start < end else None
+    def gaps(self, start: int, end: int) -> list[tuple[int, int]]:
+        """Return the parts of [start, end) that are not in the set."""
+        ranges = self.ranges
+        index = bisect_right(ranges, start, key=_END)
+        found: list[tuple[int, int]] = []
+        while index < len(ranges) and ranges[index][0] < end:
+            left, right = ranges[index]
+            if start < left:
+                found.append((start, left))
+            start = right
+            index += 1
+        if start < end:
+            found.append((start, end))
+        return found

@@ -9,7 +9,7 @@ from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.sock.errors import icmp_errno
 from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
-from podwire.emulator.net.stack.sock.tcp_send import ACK_DELAYS_PER_FLOOR, DELAYED_ACK_S
+from podwire.emulator.net.stack.sock.tcp_recovery import ACK_DELAYS_PER_FLOOR, DELAYED_ACK_S
 from podwire.emulator.net.stack.sock.tcp_state import (
     CLOSED,
     CLOSING,
@@ -66,6 +66,8 @@ class TcpInput(TcpOutput):
             if state is TIME_WAIT and flags & FIN:
                 self._linger_at = now + TIME_WAIT_S
             if payload or flags & (FIN | SYN):
+                if end < rcv.acked:
+                    rcv.note_duplicate(seq, end)
                 self._owe_ack()
             else:
                 self._send_challenge_ack(now)
@@ -129,7 +131,6 @@ class TcpInput(TcpOutput):
     def _establish(self, event: Input, now: float) -> None:
         snd = self.snd
         snd.una = snd.nxt = self._iss + 1
-        snd.rexmit = snd.lost_end = snd.recover = snd.una
         snd.rto_at = None
         if self._retries == 0:
             snd.sample_syn(now)
@@ -166,8 +167,9 @@ class TcpInput(TcpOutput):
             ack = una
         sack: list[tuple[int, int]] = []
         if blocks := segment.options.sack:
+            base = una - 0x80000000  # the report of a duplicate is below SND.UNA
             sack = [
-                (una + ((left - una) & SEQ_MASK), una + ((right - una) & SEQ_MASK))
+                (base + ((left - base) & SEQ_MASK), base + ((right - base) & SEQ_MASK))
                 for left, right in blocks
             ]
         pure = not segment.payload and not flags & (SYN | FIN)

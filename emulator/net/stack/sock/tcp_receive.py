@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from operator import itemgetter
 from typing import Final
 
 from podwire.emulator.net.stack.sock.congestion import INITIAL_WINDOW_SEGMENTS
 from podwire.emulator.net.stack.sock.ranges import RangeSet
 
 MAX_SACK_BLOCKS: Final = 4  # RFC 2018 section 3: 40 bytes of options hold four
+# Segments whose ranges are reported again, so that a lost ACK hides none of them.
+_RECENT_SEGMENTS: Final = 8
+_END: Final = itemgetter(1)
 
 
 class Receiver:
@@ -18,11 +23,12 @@ class Receiver:
         "_is_fixed",
         "_measured_at",
         "_measured_from",
-        "_newest",
         "_out_of_order",
         "_out_of_order_chunks",
+        "_recent",
         "acked",
         "advertised",
+        "duplicate",
         "eof",
         "fin_at",
         "limit",
@@ -47,12 +53,15 @@ class Receiver:
         self.unacked = 0  # bytes received in order since the last ACK went out
         self.fin_at: int | None = None
         self.eof = False
+        # What has arrived twice since the last ACK (RFC 2883).
+        self.duplicate: tuple[int, int] | None = None
         self._measured_at: float | None = None
         self._measured_from = start
         self._chunks: list[bytes] = []
         self._out_of_order = RangeSet()
         self._out_of_order_chunks: dict[int, bytes] = {}
-        self._newest: tuple[int, int] | None = None
+        # Where the latest segments out of order began.
+        self._recent: tuple[int, ...] = ()
 
     @property
     def has_gap(self) -> bool:
@@ -75,6 +84,7 @@ class Receiver:
             self.fin_at = end
         if end > self.next:
             if seq < self.next:
+                self.note_duplicate(seq, self.next)
                 payload = payload[self.next - seq :]
                 seq = self.next
             if seq == self.next and not self._out_of_order.ranges:
@@ -84,10 +94,18 @@ class Receiver:
                 self._take_out_of_order(seq, end, payload)
         elif payload:
             in_order = False  # a duplicate: the peer needs an ACK immediately
+            self.note_duplicate(seq, end)
         if self.fin_at == self.next and not self.eof:
             self.eof = True
             self.next += 1
         return in_order
+
+    def note_duplicate(self, start: int, end: int) -> None:
+        """Have the next ACK report that a range has arrived twice."""
+        if (earlier := self.duplicate) is not None and earlier[1] == start:
+            start = earlier[0]
+        if start < end:
+            self.duplicate = (start, end)
 
     def _take(self, payload: bytes) -> None:
         size = len(payload)
@@ -97,9 +115,12 @@ class Receiver:
         self.next += size
 
     def _take_out_of_order(self, seq: int, end: int, payload: bytes) -> None:
-        for start, stop in self._out_of_order.add(seq, end):
+        fresh = self._out_of_order.add(seq, end)
+        if not fresh:
+            self.note_duplicate(seq, end)
+        for start, stop in fresh:
             self._out_of_order_chunks[start] = payload[start - seq : stop - seq]
-        self._newest = (seq, end)
+        self._recent = (*self._recent[1 - _RECENT_SEGMENTS :], seq)
         while (chunk := self._out_of_order_chunks.pop(self.next, None)) is not None:
             self._take(chunk)
         self._out_of_order.trim_below(self.next)
@@ -168,11 +189,12 @@ class Receiver:
         return field
 
     def sack_blocks(self) -> tuple[tuple[int, int], ...]:
-        """Ranges held beyond ``next``, the one that holds the newest first (RFC 2018 section 4)."""
+        """A duplicate, then the ranges beyond ``next``, the most recent first (RFC 2018)."""
         ranges = self._out_of_order.ranges
-        if not ranges:
-            return ()
-        newest = self._newest
-        first = [r for r in ranges if newest is not None and r[0] <= newest[0] < r[1]]
-        rest = [r for r in ranges if r not in first]
-        return tuple((first + rest)[:MAX_SACK_BLOCKS])
+        blocks = [] if self.duplicate is None else [self.duplicate]
+        for seq in reversed(self._recent):
+            index = bisect_right(ranges, seq, key=_END)
+            if index < len(ranges) and ranges[index][0] <= seq and ranges[index] not in blocks:
+                blocks.append(ranges[index])
+        blocks += [each for each in ranges[:MAX_SACK_BLOCKS] if each not in blocks]
+        return tuple(blocks[:MAX_SACK_BLOCKS])

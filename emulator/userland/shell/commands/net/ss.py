@@ -132,7 +132,7 @@ def _duration(seconds: float) -> str:
 
 def _internals(ctx: ShellContext, connection: TcpConnection) -> str:
     snd, scale = connection.snd, connection.rcv.scale
-    rtt, cc = snd.rtt, snd.cc
+    rtt, cc, board = snd.rtt, snd.cc, snd.board
     fields = [
         (True, "reno"),
         (scale, f"wscale:{snd.scale},{scale}"),
@@ -145,6 +145,11 @@ def _internals(ctx: ShellContext, connection: TcpConnection) -> str:
         (rtt.srtt, f"send {cc.cwnd * 8 / (rtt.srtt or 1):.0f}bps"),
         (snd.nxt > snd.una, f"unacked:{-((snd.una - snd.nxt) // snd.mss)}"),
         (snd.retransmits, f"retrans:{_retransmitted(connection)}/{snd.retransmits}"),
+        (board.lost.total, f"lost:{-(-board.lost.total // snd.mss)}"),
+        (board.sacked.total, f"sacked:{-(-board.sacked.total // snd.mss)}"),
+        (board.duplicates, f"dsack_dups:{board.duplicates}"),
+        (board.reorderings, f"reord_seen:{board.reorderings}"),
+        (rtt.srtt, f"minrtt:{round(rtt.minimum * 1000, 3):g}"),
         (snd.window, f"snd_wnd:{snd.window}"),
     ]
     return "".join(f" {text}" for is_shown, text in fields if is_shown)
@@ -153,7 +158,8 @@ def _internals(ctx: ShellContext, connection: TcpConnection) -> str:
 def _retransmitted(connection: TcpConnection) -> int:
     """Count the segments that were sent again and are still unacknowledged."""
     snd = connection.snd
-    return max(0, -((snd.una - snd.rexmit) // snd.mss))
+    gaps = (gap for each in snd.board.resent.ranges for gap in snd.board.sacked.gaps(*each))
+    return sum(-((start - end) // snd.mss) for start, end in gaps)
 
 
 def _summary(ctx: ShellContext) -> str:
