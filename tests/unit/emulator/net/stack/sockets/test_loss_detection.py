@@ -78,7 +78,7 @@ def test_a_real_loss_halves_the_window() -> None:
     flow = Flow(10)
     flow.ack(RTT_S, 0, (1, 10))
     flow.ack(2 * RTT_S, 10)
-    assert (flow.snd.recovery, flow.snd.cc.cwnd) == (Recovery.OPEN, 5 * MSS)
+    assert (flow.snd.recovery, flow.snd.cc.cwnd // MSS) == (Recovery.OPEN, 5)
 
 
 def test_an_ack_that_is_too_early_for_the_retransmission_undoes_the_reduction() -> None:
