@@ -19,6 +19,7 @@ unexport PYTHONDONTWRITEBYTECODE
   test-newest readme-examples gate-unit gate-unit-first gate-unit-second gate-clusters check static-checks \
   test-serial test-simulations test-peers test-processes peers-interop peers-upstream peers-builds \
   lint wording types python-types dashboard-types contracts coverage mutants torture judge dump-judge routing-judge \
+  tcp-judge tcp-judge-record \
   soak socket-judge fault-judge component-judge kubelet-judge kubelet-judge-record request-judge patch-judge differential conformance upstream clients \
   docs docs-serve site generate screenshots terminal-picture animation lesson-picture \
   bench bench-figures bench-page bench-quick \
@@ -336,6 +337,15 @@ routing-judge: setup ## Test gossip routing on generated graphs [SEEDS=0:1000]
 socket-judge: SEEDS ?= 0:200
 socket-judge: setup ## Compare the sockets of served code with Linux [SEEDS=0:200]
 	$(BIN)/python -m tests.generated.sockets --seeds $(SEEDS)
+
+# Each seed gives every row other starting times and random numbers.
+tcp-judge: SEEDS ?= 0
+tcp-judge: setup ## Compare TCP on impaired links with Linux [SEEDS=0] [ROWS=REGEX]
+	$(BIN)/python -m tests.generated.tcp --seeds $(SEEDS) --jobs $(CPUS) $(if $(ROWS),--rows '$(ROWS)')
+
+# Takes up to five minutes, on an idle host.  With SEED, it only adds ten random rows.
+tcp-judge-record: setup ## Record those figures on user-mode-linux [SEED=N]
+	$(BIN)/python -m tests.generated.tcp.record $(if $(SEED),--held-out 10 --seed $(SEED))
 
 # Each seed is a sample of the table of faults in which every pair of values occurs.
 fault-judge: SEEDS ?= 0:5

@@ -23,6 +23,7 @@ from tests.generated.routing.__main__ import Routing
 from tests.generated.soak.__main__ import Soak
 from tests.generated.sockets.__main__ import Sockets
 from tests.generated.storms.__main__ import Storms
+from tests.generated.tcp.__main__ import Tcp
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ TARGETS: Final = {
     Soak: "soak NETWORKS=weave",
     Sockets: "socket-judge",
     Storms: "torture SEED=1",
+    Tcp: "tcp-judge ROWS=jitter",
 }
 SMALL_RUNS: Final = {
     Compare: "--seconds 4 {graph}",
@@ -54,6 +56,7 @@ SMALL_RUNS: Final = {
     Soak: "--seeds 0 --networks flannel --steps 1 --jobs 2",
     Sockets: "--seeds 0 --time virtual --jobs 2",
     Storms: "--seeds 1 --storm 3 --longest 1 --jobs 2",
+    Tcp: "--rows ^delay=150 --jobs 2",
 }
 TRIANGLE: Final = """graph [
   node [ id 0 ] node [ id 1 ] node [ id 2 ]
