@@ -67,9 +67,9 @@ class Impairment(NamedTuple):
     """What one fault does to packets, in the terms of tc-netem(8); 0 disables a setting.
 
     ``loss``, ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered
-    packets skip the delay.  ``rate`` is in bits per second.  IP packets longer than ``mtu`` are
-    dropped silently.  ``port`` restricts the fault to one TCP or UDP port.  ``reason`` names the
-    fault in traces, and ``origin`` classifies it there.
+    packets skip the delay and the ``rate``, which is in bits per second.  IP packets longer than
+    ``mtu`` are dropped silently.  ``port`` restricts the fault to one TCP or UDP port.  ``reason``
+    names the fault in traces, and ``origin`` classifies it there.
     """
 
     loss: float = 0

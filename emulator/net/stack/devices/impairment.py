@@ -65,16 +65,17 @@ class ImpairedLink:
         return percent > 0 and self._rng.random() * 100 < percent
 
     def _arrival(self, size: int, now: float) -> float:
+        """As in netem, the rate follows the delay, so jitter reorders only without a rate."""
         link = self.impairment
-        sent_at = now
-        if link.rate:
-            sent_at = self._free_at = max(now, self._free_at) + size * 8 / link.rate
         if self._chance(link.reorder):
-            return sent_at
+            return now
         latency_s = link.delay_s
         if link.jitter_s:
             latency_s += self._rng.uniform(-link.jitter_s, link.jitter_s)
-        return sent_at + max(0.0, latency_s)
+        at = now + max(0.0, latency_s)
+        if link.rate:
+            at = self._free_at = max(at, self._free_at) + size * 8 / link.rate
+        return at
 
     def _flip_a_bit(self, packet: bytes) -> bytes:
         """Flip a bit behind the IP header, so that the packet arrives with a wrong checksum."""

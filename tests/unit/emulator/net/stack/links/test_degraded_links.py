@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from typing import TYPE_CHECKING
 
@@ -233,6 +234,22 @@ def test_a_rate_spaces_packets_and_what_waits_is_limited() -> None:
     assert arrivals[:3] == pytest.approx([0.1, 0.2, 0.3])
     assert len(arrivals) == MAX_WAITING
     assert [at for at, _ in link.carry(bytes(100), 1000.0)] == pytest.approx([1000.1])
+
+
+def test_jitter_keeps_the_order_and_the_spacing_of_a_rate() -> None:
+    link = ImpairedLink(Impairment(delay_s=1, jitter_s=0.5, rate=8000), random.Random(0))
+    arrivals = [at for index in range(100) for at, _ in link.carry(bytes(100), index * 0.2)]
+    gaps = [later - earlier for earlier, later in itertools.pairwise(arrivals)]
+    assert min(gaps) == pytest.approx(0.1)
+    assert max(gaps) > 0.5
+
+
+def test_a_reordered_packet_neither_waits_for_the_rate_nor_uses_it() -> None:
+    link = ImpairedLink(Impairment(delay_s=1, reorder=50, rate=8000), random.Random(0))
+    arrivals = [at for _ in range(100) for at, _ in link.carry(bytes(100), 0.0)]
+    delayed = [at for at in arrivals if at]
+    assert 30 < len(delayed) < 70
+    assert delayed == pytest.approx([1.1 + index * 0.1 for index in range(len(delayed))])
 
 
 def test_an_impairment_has_a_readable_description() -> None:
