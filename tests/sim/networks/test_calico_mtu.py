@@ -54,15 +54,11 @@ async def test_the_daemon_set_in_dual_stack(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="calico", system_pods=True)
-async def test_pods_from_before_a_lower_tunnel_mtu_are_recreated(podwire_cluster: Cluster) -> None:
+async def test_pods_from_before_a_lower_tunnel_mtu_still_work(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await sh(cluster, "kubectl run web --image nginx")
     await cluster.wait("pod/web")
     await sh(cluster, "kubectl expose pod web --port 80 --type NodePort")
     await sh(cluster, "kubectl -n kube-system set env daemonset/calico-node FELIX_IPINIPMTU=1300")
     await sh(cluster, "kubectl -n kube-system rollout status daemonset/calico-node")
-    (finding,) = await cluster.diagnose()
-    assert "FELIX_IPINIPMTU=1300, but the MTU of web is still larger" in finding.cause
-    assert "replaced" in await sh(cluster, finding.remedy.partition(": ")[2])
-    await cluster.wait("pod/web")
-    await cluster.until(cluster.diagnose, lambda found: not found)
+    assert await cluster.diagnose() == []

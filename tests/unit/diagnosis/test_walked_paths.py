@@ -140,21 +140,23 @@ def too_big(mtu, stage=FROM_SERVER):
     return report(stage=stage, mtu=mtu, drop="root too_big", steps=REPLY)
 
 
-def test_the_sender_repeats_a_segment_once_for_each_smaller_mtu_after_all_frames_are_done():
+def test_the_sender_repeats_a_segment_twice_for_each_smaller_mtu_after_all_frames_are_done():
     path = walked(("node-1", report(stage=FROM_SERVER)), ("node-2", too_big(1400)))
     path.add("node-2", report(stage=FROM_SERVER, frames=[frame(2)]))
     assert list(turns(path)) == ["node-2"]
     assert turns(path) == {"node-1": Turn(7, "tcp", FROM_SERVER, {}, repeats=True)}
     assert (path.steps, path.drop) == ([], "")
     path.add("node-2", too_big(1400))
+    assert list(turns(path)) == ["node-1"]
+    path.add("node-2", too_big(1400))
     assert turns(path) == {}
 
 
 def test_path_mtu_discovery_is_limited_in_each_stage_and_absent_from_the_handshake():
     path = walked()
-    for stage, expected in ((CONNECT, 0), (FROM_CLIENT, 4), (FROM_SERVER, 4)):
+    for stage, expected in ((CONNECT, 0), (FROM_CLIENT, 12), (FROM_SERVER, 12)):
         repeats = 0
-        for mtu in range(1400, 1390, -1):
+        for mtu in range(1400, 1380, -1):
             path.add("node-0", too_big(mtu, stage))
             repeats += len(turns(path))
         assert repeats == expected

@@ -153,9 +153,7 @@ class Device:
     def transmit(self, skb: Skb, dequeued: bool = False) -> Drop | None:
         """Send a frame; a Drop explains why it did not leave (already counted)."""
         if not self.up:
-            return self._count_tx_drop(
-                skb, Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down")
-            )
+            return self.count_tx_drop(skb, Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down"))
         if self.queue is not None and not dequeued:
             return self.queue.enqueue(skb)
         length = skb.length if self.ethernet else len(skb.data)
@@ -177,7 +175,7 @@ class Device:
             )
         drop = self._xmit(skb)
         if drop is not None:
-            self._count_tx_drop(skb, drop)
+            self.count_tx_drop(skb, drop)
         return drop
 
     def pass_unheard(self, skb: Skb) -> bool:
@@ -233,7 +231,8 @@ class Device:
             detail = f"ethertype {skb.ethertype:#06x}"
             self.ns.count_drop(Drop(DropReason.UNKNOWN_PROTOCOL, detail), skb)
 
-    def _count_tx_drop(self, skb: Skb, drop: Drop) -> Drop:
+    def count_tx_drop(self, skb: Skb, drop: Drop) -> Drop:
+        """Count a frame that this device did not send; returns the drop."""
         self.tx_dropped += 1
         self.ns.count_drop(drop, skb, self.name)
         return drop

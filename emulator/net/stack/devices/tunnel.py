@@ -1,5 +1,10 @@
 """The vxlan and ipip tunnel devices, which encapsulate traffic in IP packets.
 
+A tunnel's own MTU never changes, but each packet is compared with the path MTU to the far end.
+For one that does not fit, the tunnel lowers the path MTU to the inner destination, which limits
+this namespace's own packets and forwarded IPv6.  IP in IP and a bridge's VXLAN port also send the
+ICMP error themselves.
+
 Source: drivers/net/vxlan/vxlan_core.c, net/ipv4/ipip.c.
 """
 
@@ -12,9 +17,12 @@ from podwire.emulator.net.addr import IP_MAX, V6, ZERO_MAC, format_ip, format_ma
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, Fdb
-from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import ethernet, ip, ipip, ipv4, udp, vxlan
+from podwire.emulator.net.stack.trace_headers import is_error
+from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipip, ipv4, udp, vxlan
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, IP_ETHERTYPES
 
 if TYPE_CHECKING:
@@ -60,6 +68,48 @@ def _send_outer(device: Vxlan | Ipip, packet: Packet) -> Drop | None:
         return device.link_ns.layer(packet.dst).ip.output_packet(packet)
     finally:
         kernel.nested_tunnels -= 1
+
+
+def _exceeded_mtu(device: Vxlan | Ipip, skb: Skb, remote: int, route: Route, overhead: int) -> int:
+    """Return the MTU that the outer path leaves for inner packets; 0 if this one fits."""
+    if route.type is not RouteType.UNICAST:
+        return 0
+    mtu = device.link_ns.layer(remote).ip.path_mtu(remote, route, skb.trace) - overhead
+    length = gso.segment_length(skb.data, skb.gso_size) if skb.gso_size else len(skb.data)
+    return max(mtu, 1) if length > mtu else 0
+
+
+def _inner_packet(skb: Skb) -> Packet | None:
+    """Return the IP packet of a frame; None if it has none."""
+    return skb.as_packet() if skb.ethertype in IP_ETHERTYPES and ip.has_header(skb.data) else None
+
+
+def _lower_inner_mtu(device: Device, skb: Skb, mtu: int) -> None:
+    """Note the path MTU to the destination of a packet that was routed into the tunnel."""
+    if (inner := _inner_packet(skb)) is not None:
+        device.ns.layer(inner.dst).icmp.learn_path_mtu(inner.dst, mtu, device.name, skb.trace)
+
+
+def _drop_oversized(device: Device, skb: Skb, remote: int, mtu: int) -> None:
+    """Count the drop of a packet that does not fit the outer path."""
+    detail = f"{len(skb.data)} bytes, the path of {device.name} to {format_ip(remote)}"
+    device.count_tx_drop(skb, Drop(DropReason.TOO_BIG, f"{detail} has room for {mtu}", mtu=mtu))
+
+
+def _bridged_error(skb: Skb, mtu: int) -> Skb | None:
+    """Return the frame that reports an MTU in the name of the destination, if one is allowed."""
+    inner = _inner_packet(skb)
+    if inner is None or ethernet.is_group(skb.dst) or inner.frag != ipv4.DF or is_error(inner):
+        return None
+    family = family_of(inner.dst)
+    # No MTU is reported below the size that every host must accept, which also limits errors.
+    if mtu < family.max_error_length or inner.src == family.any:
+        return None
+    quoted = inner.data[: family.max_error_length - family.header_len - icmpv4.HEADER_LEN]
+    message = icmpv4.Icmp(*family.icmp_errors[IcmpError.TOO_BIG], mtu, quoted)
+    reply = Skb(skb.src, skb.dst, skb.ethertype, ip.build_icmp(inner.dst, inner.src, message))
+    reply.trace = skb.trace
+    return reply
 
 
 class Vxlan(Device):
@@ -166,8 +216,29 @@ class Vxlan(Device):
             )
         for remote in entry.more:
             if (drop := self._send_to(skb.copy(), remote)) is not None:
-                self._count_tx_drop(skb, drop)
+                self.count_tx_drop(skb, drop)
         return self._send_to(skb, entry.dst)
+
+    def _admits(self, skb: Skb, remote: int, route: Route) -> bool:
+        """Apply the outer path's MTU (skb_tunnel_check_pmtu); False if the frame is dropped.
+
+        The outer packet has no DF in IPv4, so it can be fragmented; in IPv6 it never is.
+        """
+        is_ipv6 = remote > IP_MAX
+        mtu = _exceeded_mtu(self, skb, remote, route, OVERHEAD6 if is_ipv6 else OVERHEAD)
+        if not mtu:
+            return True
+        reply = None
+        if self.master is None or skb.src == self.master.mac:
+            _lower_inner_mtu(self, skb, mtu)
+        if self.master is not None:
+            reply = _bridged_error(skb, mtu)
+        if reply is None and not is_ipv6:
+            return True
+        _drop_oversized(self, skb, remote, mtu)
+        if reply is not None:
+            self.ns.kernel.backlog(self, reply)
+        return False
 
     def _send_to(self, skb: Skb, remote: int) -> Drop | None:
         if skb.trace is not None:
@@ -182,8 +253,10 @@ class Vxlan(Device):
         route = ns.route_output(remote, src=src, mark=skb.mark)
         if route is not None and route.dev == self.name and ns is self.ns:
             return _circular_route(self, remote)
-        payload = self._header + skb.frame()
         is_ipv6 = remote > IP_MAX
+        if route is not None and not self._admits(skb, remote, route):
+            return None
+        payload = self._header + skb.frame()
         # IPv6's length field does not count its header.
         total = (0 if is_ipv6 else ipv4.HEADER_LEN) + udp.HEADER_LEN + len(payload)
         if total > ipv4.MAX_LENGTH:
@@ -276,6 +349,12 @@ class Ipip(Device):
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(far)}")
         if route.dev == self.name and ns is self.ns:
             return _circular_route(self, far)
+        mtu = _exceeded_mtu(self, skb, far, route, ipv4.HEADER_LEN)
+        if mtu and (inner := skb.as_packet()).frag & ipv4.DF:  # tnl_update_pmtu
+            _lower_inner_mtu(self, skb, mtu)
+            _drop_oversized(self, skb, far, mtu)
+            self.ns.icmp.send_error(inner, IcmpError.TOO_BIG, mtu)
+            return None
         try:
             data = ipip.encapsulate(skb.data, src, far, ttl=self.ttl, ident=self.next_ident())
         except WireError as error:

@@ -177,19 +177,21 @@ class IcmpLayer(ABC):
 
     def _note_path_mtu(self, packet: Packet) -> None:
         mtu = self._family.next_hop_mtu(packet.data, packet.header_len)
-        if mtu is None or (quoted := packet.quoted()) is None:
-            return
-        dst = quoted.dst
+        if mtu is not None and (quoted := packet.quoted()) is not None:
+            self.learn_path_mtu(quoted.dst, mtu, packet.in_dev, packet.trace)
+
+    def learn_path_mtu(self, dst: int, mtu: int, dev: str, trace: Trace | None) -> None:
+        """Lower the path MTU to ``dst``, whose scope is ``dev`` if it needs one."""
         if dst > IP_MAX and mtu < self._family.min_path_mtu:
             return  # RFC 8201 section 4
-        route = self._layer.route_output(dst, packet.in_dev if needs_scope(dst) else "")
+        route = self._layer.route_output(dst, dev if needs_scope(dst) else "")
         if route is None or route.type is not RouteType.UNICAST:
             return
-        known = self.path_mtu(dst, packet.trace) or self._ns.devices[route.dev].mtu
+        known = self.path_mtu(dst, trace) or self._ns.devices[route.dev].mtu
         mtu = max(mtu, self._family.min_path_mtu)
         if mtu >= known:
             return
-        table = self._table_for(packet.trace)
+        table = self._table_for(trace)
         if len(table) >= MAX_PATH_MTUS:
             del table[next(iter(table))]
         table[dst] = (mtu, self._clock() + PATH_MTU_EXPIRES_S)
@@ -202,7 +204,7 @@ class IcmpLayer(ABC):
         return trace.path_mtus.setdefault(self._ns.name, {})
 
     def path_mtu(self, dst: int, trace: Trace | None = None) -> int | None:
-        """The path MTU to ``dst`` that a router reported, to a probe if there is a ``trace``."""
+        """The learned path MTU to ``dst``; that of a probe if there is a ``trace``."""
         table = self.path_mtus if trace is None else self._table_for(trace)
         if not table:
             return None

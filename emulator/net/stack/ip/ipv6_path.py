@@ -53,9 +53,8 @@ class Ipv6Path(IpPath):
         return packet.proto != TCP
 
     def _transmit(self, out: Device, packet: Packet, route: Route) -> Drop | None:
-        """Fragments are no larger than the path MTU, or than those that were reassembled."""
-        icmp = self._layer.icmp
-        mtu = packet.frag_size if packet.in_dev else icmp.path_mtu(packet.dst, packet.trace)
+        """Forwarded fragments are no larger than those that were reassembled."""
+        mtu = packet.frag_size if packet.in_dev else 0
         if mtu and max(mtu, ipv6.MIN_MTU) < (route.mtu or out.mtu):
             route = replace(route, mtu=max(mtu, ipv6.MIN_MTU))
         return super()._transmit(out, packet, route)

@@ -34,6 +34,7 @@ from podwire.emulator.net.wire.ipv4 import DF, FRAGMENT_MASK
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.ip.layer import IpLayer
+    from podwire.emulator.net.stack.trace import Trace
     from podwire.emulator.net.steps import Facts, Hop
 
 # Route types that reject packets: the drop reason, and the ICMP error when forwarding.
@@ -333,11 +334,12 @@ class IpPath(ABC):
                 icmp=IcmpError.TTL_EXCEEDED,
             )
         out = ns.devices[route.dev]
-        mtu = route.mtu or out.mtu
+        mtu = self._mtu_for(out, packet, route)
         data = packet.data
         if packet.frag & DF and self._too_big(packet, mtu) and not self._ignores_df(packet, mtu):
             self._layer.count("Ip", "FragFails")
-            return self._oversized(packet, f"dev {out.name}", mtu)
+            where = f"dev {out.name}" if mtu == out.mtu else "the route"
+            return self._oversized(packet, where, mtu)
         if out is dev and ns.kernel.sandbox is None:
             self._send_redirect(packet, route)
         packet.replace(self._decrement_ttl(data))
@@ -345,6 +347,18 @@ class IpPath(ABC):
         if drop is not None:
             return drop
         return self._finish(out, packet, route)
+
+    def path_mtu(self, dst: int, route: Route, trace: Trace | None) -> int:
+        """Return the MTU of a route, or the path MTU to ``dst`` if that is smaller (dst_mtu)."""
+        mtu = route.mtu or self.out_device(route).mtu
+        return min(mtu, self._layer.icmp.path_mtu(dst, trace) or mtu)
+
+    def _mtu_for(self, out: Device, packet: Packet, route: Route) -> int:
+        """Return a packet's size limit; IPv4 forwards without path MTUs (ip_forward_use_pmtu)."""
+        is_known = packet.trace is not None or self._layer.icmp.path_mtus
+        if not is_known or (packet.in_dev and packet.dst <= IP_MAX):
+            return route.mtu or out.mtu
+        return self.path_mtu(packet.dst, route, packet.trace)
 
     @staticmethod
     def _too_big(packet: Packet, mtu: int) -> bool:
@@ -386,7 +400,7 @@ class IpPath(ABC):
             self._ns.discard(packet, drop)
 
     def _transmit(self, out: Device, packet: Packet, route: Route) -> Drop | None:
-        mtu = route.mtu or out.mtu
+        mtu = self._mtu_for(out, packet, route)
         if self._too_big(packet, mtu):
             if packet.frag & DF and not self._ignores_df(packet, mtu):
                 # Netfilter made it longer, or the MTU became smaller since the first check.
@@ -482,8 +496,7 @@ class IpPath(ABC):
             )
         if route.type in _LOOPING_ROUTES:
             return self._loop_back(out, packet, route)
-        learned = self._layer.icmp.path_mtu(packet.dst, packet.trace)
-        mtu = min(route.mtu or out.mtu, learned or out.mtu)
+        mtu = self._mtu_for(out, packet, route)
         if packet.frag & DF and self._too_big(packet, mtu) and not self._ignores_df(packet, mtu):
             return self._fail(packet, self._oversized(packet, "the route", mtu), send_icmp=False)
         drop = self._finish(out, packet, route)

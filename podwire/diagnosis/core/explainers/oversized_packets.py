@@ -21,7 +21,7 @@ from podwire.diagnosis.core.journal.machine_changes import (
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import command_line
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, Subject
-from podwire.diagnosis.core.model.obstacle import listed, reported
+from podwire.diagnosis.core.model.obstacle import reported
 from podwire.diagnosis.core.packets.journey import outermost_header, place_of
 from podwire.diagnosis.core.packets.step_texts import TUNNELS, rule_text
 from podwire.diagnosis.core.routing.deviations import (
@@ -29,11 +29,10 @@ from podwire.diagnosis.core.routing.deviations import (
     key_of,
     sentence,
 )
-from podwire.diagnosis.core.views.objects import label, recreation
 from podwire.diagnosis.core.views.places import place_at
 from podwire.emulator.base.text.phrases import capitalized
-from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.net.steps import RuleOwner
+from podwire.emulator.net.wire.ipv6 import MIN_MTU
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -50,12 +49,6 @@ if TYPE_CHECKING:
 
 _CALICO_CONFIG: Final = Subject("ConfigMap", "calico-config", "kube-system")
 _RESTART_CALICO: Final = "kubectl -n kube-system rollout restart daemonset/calico-node"
-# The variables of calico-node, by the device whose MTU they set.
-_MTU_VARIABLES: Final = {
-    "tunl0": "FELIX_IPINIPMTU",
-    "vxlan.calico": "FELIX_VXLANMTU",
-    "vxlan-v6.calico": "FELIX_VXLANMTUV6",
-}
 
 
 class _Setting(NamedTuple):
@@ -85,7 +78,10 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
     """Describe the MTU that a packet exceeded in the step ``drop``, and what hides it from TCP."""
     place = loss.place
     device = _narrow_device(loss, drop)
-    if device is None:
+    tunnel = _refusing_tunnel(loss, drop)
+    if tunnel is not None:
+        limit, where = drop["mtu"], f"{place}'s {tunnel['name']}"
+    elif device is None:
         limit, where = drop["mtu"] or drop["link_mtu"], f"a link or route of {place}"
     else:
         limit, where = drop["mtu"] or device["mtu"], f"{place}'s {device['name']}"
@@ -109,16 +105,12 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
         repairs["restore the MTU"] = str(repair)
         if origin := origin_of(changed.deviation, changed.place.key, loss.evidence):
             mtu_age_s = origin.age_s
-    elif (outer := drop["outer"]) and drop["header"]["length"] <= limit:
-        tunnel = TUNNELS[outer["tunnel"]]
-        cause += f" ({tunnel} adds {overhead} bytes to a packet of {drop['header']['length']}"
-        if device and (setting := _excessive_setting(loss.evidence, limit - overhead)):
+    elif reason := _lack_of_room(drop, tunnel, limit):
+        cause += f" ({reason}"
+        is_own_limit = device is not None or tunnel is not None
+        if is_own_limit and (setting := _excessive_setting(loss.evidence, limit - overhead)):
             cause += f"; {setting.clause}"
             repairs["leave room for the tunnel's header"] = setting.commands
-            mtu_age_s = setting.age_s
-        elif setting := _lowered_tunnel(loss, outer["tunnel"], limit):
-            cause += f"; {setting.clause}"
-            repairs["recreate the pods, which get their MTU when they start"] = setting.commands
             mtu_age_s = setting.age_s
         cause += ")"
 
@@ -135,8 +127,29 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
             repairs[f"let {icmp} pass"] = opening.commands
     elif not loss.journey.errors:
         cause += f" without an {icmp} error"
-    remedy = _remedy(repairs, limit - overhead)
+    remedy = _remedy(repairs, limit - overhead, place.version)
     return place.finding(kind, depth, cause, remedy, so="large transfers hang")
+
+
+def _refusing_tunnel(loss: Loss, drop: Step) -> Device | None:
+    """Return the tunnel that has dropped a packet for the MTU of its outer path, or None."""
+    device = loss.place.device(drop["device"])
+    if device is None or device["kind"] not in TUNNELS or drop["outer"]:
+        return None
+    # A drop on the way from a tunnel names it too, but as the incoming device.
+    return device if drop["mtu"] and not drop["in_device"] else None
+
+
+def _lack_of_room(drop: Step, tunnel: Device | None, limit: int) -> str:
+    """Describe a packet that only a tunnel's header makes too large; "" for any other."""
+    if tunnel is not None:
+        header = f"the header of {TUNNELS[tunnel['kind']]}"
+        return f"the path to its other end has no room for more with {header}"
+    outer, length = drop["outer"], drop["header"]["length"]
+    if not outer or length > limit:
+        return ""
+    overhead = outer["length"] - length
+    return f"{TUNNELS[outer['tunnel']]} adds {overhead} bytes to a packet of {length}"
 
 
 def _narrow_device(loss: Loss, drop: Step) -> Device | None:
@@ -178,31 +191,6 @@ def _excessive_setting(evidence: Evidence, largest: int) -> _Setting | None:
     return _Setting(undo.clause, commands, evidence.journal_time - undo.change["time"])
 
 
-def _lowered_tunnel(loss: Loss, kind: str, limit: int) -> _Setting | None:
-    """Return why a tunnel has the MTU ``limit``, if pods on the packet's path have a larger one."""
-    devices = loss.place.state["devices"]
-    tunnel = next((x for x in devices if (x["kind"], x["mtu"]) == (kind, limit)), None)
-    pods = [
-        place.pod
-        for place in loss.places
-        if place.pod and (eth0 := place.device("eth0")) and eth0["mtu"] > limit
-    ]
-    if tunnel is None or not pods:
-        return None
-    variable = _MTU_VARIABLES.get(tunnel["name"])
-    containers = (
-        container
-        for each in loss.evidence.all("DaemonSet")
-        if name_of(each) == "calico-node"
-        for container in items(each, "spec", "template", "spec", "containers")
-    )
-    clause = f"{tunnel['name']} has the MTU {limit}"
-    if any({"name": variable, "value": str(limit)} in items(each, "env") for each in containers):
-        clause = f"calico-node has {variable}={limit}"
-    clause += f", but the MTU of {listed([*map(label, pods)], 'pods')} is still larger"
-    return _Setting(clause, " && ".join(map(recreation, pods)), math.inf)
-
-
 def _changed_mtu(loss: Loss, length: int) -> _ChangedMtu | None:
     """Return the changed MTU that has most likely lost a packet of this length, or None."""
     changes = []
@@ -236,7 +224,9 @@ def _blocked_error(loss: Loss) -> _BlockedError | None:
     return _BlockedError(place, drop, rule)
 
 
-def _remedy(repairs: Mapping[str, str], limit: int) -> str:
+def _remedy(repairs: Mapping[str, str], limit: int, version: int) -> str:
+    if not repairs and version == 6 and limit < MIN_MTU:
+        return f"Raise the link's MTU by {MIN_MTU - limit} or more, because IPv6 needs {MIN_MTU}"
     if not repairs:
         return f"Raise the link's MTU, or lower the pods' to fit {limit}"
     actions = " and ".join(repairs)

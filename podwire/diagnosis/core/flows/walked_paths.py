@@ -40,8 +40,10 @@ MAX_COMBINED: Final = 8
 MAX_PATHS: Final = 128
 # Turns of one path; a routing loop with its ICMP error takes about 130, a broadcast one per node.
 MAX_TURNS: Final = 4096
-# Links with ever smaller MTUs that one path can have.
-MAX_MTU_STEPS: Final = 4
+# Drops for one MTU: VXLAN over IPv6 loses a packet as it learns one, and only the next is reported.
+DROPS_PER_MTU: Final = 2
+# Segments lost on a path with four ever smaller MTUs, each found by a router and then by a tunnel.
+MAX_MTU_STEPS: Final = 4 * (1 + DROPS_PER_MTU)
 # Failed paths that get steps: the first of each kind, and all if there are only a few.
 MAX_RECORDED: Final = 256
 FEW_RECORDED: Final = 64
@@ -87,7 +89,7 @@ class Path:
     # The machine that began the stage, the last MTU that its segment exceeded, and earlier ones.
     _sender: str = ""
     _mtu: int = 0
-    _tried_mtus: set[int] = field(default_factory=set)
+    _tried_mtus: list[int] = field(default_factory=list)
 
     @property
     def works(self) -> bool:
@@ -138,10 +140,10 @@ class Path:
 
     def _repeat_with_smaller_mtu(self) -> _Work:
         """Have the sender repeat a segment that was too big, as path MTU discovery does."""
-        is_new_mtu = self._mtu != 0 and self._mtu not in self._tried_mtus
-        if self.stage == CONNECT or not is_new_mtu or len(self._tried_mtus) >= MAX_MTU_STEPS:
+        may_help = self._mtu != 0 and self._tried_mtus.count(self._mtu) < DROPS_PER_MTU
+        if self.stage == CONNECT or not may_help or len(self._tried_mtus) >= MAX_MTU_STEPS:
             return {}
-        self._tried_mtus.add(self._mtu)
+        self._tried_mtus.append(self._mtu)
         self.steps = []
         self.drop = ""
         return {self._sender: {"repeats": True}}
@@ -183,7 +185,7 @@ class Path:
         self._awaited = {}
         self._sender = sender
         self._mtu = 0
-        self._tried_mtus = set()
+        self._tried_mtus = []
 
     def _fork(self, decision: _Decision, weights: Sequence[float]) -> list[Path]:
         """Take the first option of a new decision, and return paths for the other options."""

@@ -92,6 +92,22 @@ def test_a_packet_too_big_for_the_tunnel_gets_fragmentation_needed() -> None:
     assert net.ping(pod, "192.168.0.67", size=1450, df=False).icmp_type == 0
 
 
+def test_a_cached_flow_follows_the_outer_path_mtu_until_that_expires() -> None:
+    net = CalicoSegment()
+    pod = net.pod(0, 2)
+    net.pod(1, 3)
+    for _ in range(3):
+        assert net.ping(pod, "192.168.0.67", size=1400).icmp_type == 0
+    net.kernels[0].root.icmp.learn_path_mtu(net.node_ip(1), 1400, "", None)
+    for _ in range(3):
+        assert net.ping(pod, "192.168.0.67", size=1352).icmp_type == 0
+    answer = net.ping(pod, "192.168.0.67", size=1353)
+    assert (answer.icmp_type, answer.code, answer.mtu) == (3, 4, 1380)
+    net.advance(600)
+    assert pod.path_mtu(parse_ip("192.168.0.67")) is None
+    assert net.ping(pod, "192.168.0.67", size=1400).icmp_type == 0
+
+
 def test_congestion_marks_are_copied_to_the_inner_header() -> None:
     net = CalicoSegment()
     pod = net.pod(1, 3)
