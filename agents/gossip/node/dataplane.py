@@ -61,10 +61,11 @@ class Tunnel:
         device = self._linux.link_table.by_name.get(self.name)
         return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
 
-    def current_mtu(self) -> int:
-        """Return ``mtu``, or the device's if an administrator has lowered that."""
+    def mtu_to(self, node: int) -> int:
+        """Return ``mtu``, or less if the device or the known path to a node is narrower."""
         device = self._linux.link_table.by_name.get(self.name)
-        return self.mtu if device is None else min(self.mtu, device.mtu)
+        mtu = min(self.mtu, self._linux.route_mtu(node) - self.overhead)
+        return mtu if device is None else min(mtu, device.mtu)
 
     def send_raw(self, packet: bytes, node: int) -> None:
         """Encapsulate a packet and send it to the node with this address, without any route."""
