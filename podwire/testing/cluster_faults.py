@@ -222,11 +222,11 @@ class ClusterFaults(ClusterObjects):
         ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered packets
         skip the delay.  ``delay`` is the added latency and ``jitter`` its random variation, both in
         seconds.  ``rate`` is a bandwidth limit in bits per second.  IP packets longer than ``mtu``
-        bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
-        pods on at least one side.  The value 0 disables each setting.  The effects of nested
-        blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
-        ``"500kbit"``.  The block receives an ``InjectedFault``, and ``may_miss`` applies, as
-        for ``cut``.
+        bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, which the
+        client has dialed or the server listens on, and needs pods on at least one side.  The value
+        0 disables each setting.  The effects of nested blocks add up.  Strings have the command
+        line's units: ``"10%"``, ``"100ms"``, ``"500kbit"``.  The block receives an
+        ``InjectedFault``, and ``may_miss`` applies, as for ``cut``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
         set.  ``reorder`` needs ``delay`` or ``jitter``.

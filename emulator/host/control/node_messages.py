@@ -279,6 +279,16 @@ class PodReport(TypedDict):
     machine: dict[str, object] | None
 
 
+class SenderNotice(TypedDict):
+    """Names the pod whose packets arrive at the node ``to`` with another source, or "" for none."""
+
+    to: str
+    protocol: int
+    source: tuple[str, int]
+    destination: tuple[str, int]
+    sender: str
+
+
 class FaultMessage(TypedDict, total=False):
     """The list of all faults (``faults.to_json``) with its version, reports, or both."""
 
@@ -287,6 +297,8 @@ class FaultMessage(TypedDict, total=False):
     reports: list[PodReport]
     # The same faults follow in a second message, with the reports that this one causes.
     preliminary: bool
+    # It is alone in its message.
+    notice: SenderNotice
 
 
 ContainerState = Literal["running", "frozen", "exited"]

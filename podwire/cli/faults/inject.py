@@ -38,7 +38,7 @@ _SETTINGS: Final = {
         None,
         "silently drop IP packets longer than this; between nodes, tunnel headers count",
     ),
-    "port": ("PORT", None, "affect only packets of this port; needs pods on one side"),
+    "port": ("PORT", None, "affect only this port of a pod or Service; needs pods on one side"),
 }
 _DEFAULT_DELAY: Final = dict(KINDS[SLOW].defaults)["delay"]
 

@@ -239,8 +239,8 @@ class Planner:
     ) -> LinkFault:
         """Return the fault between two comma-separated lists of targets; raises UsageError."""
         check_impairment(impairment)
-        first = await self._side(near, namespace, impairment.port)
-        second = [] if far is None else await self._side(far, namespace, impairment.port)
+        first = await self._side(near, namespace)
+        second = [] if far is None else await self._side(far, namespace)
         one, two = self._ends(first, second, impairment), self._ends(second, first, impairment)
         # The pods of one workload or selector can be separated from each other.
         if both := [each for each in one if each in two and each.kind in (MACHINE, POD)]:
@@ -273,8 +273,8 @@ class Planner:
                 )
         return link
 
-    async def _side(self, text: str, namespace: str, port: int) -> list[Target]:
-        found = [await self._resolver.resolve(name, namespace, port) for name in self._names(text)]
+    async def _side(self, text: str, namespace: str) -> list[Target]:
+        found = [await self._resolver.resolve(name, namespace) for name in self._names(text)]
         if not found:
             raise UsageError(
                 f"link: unknown name {text!r} (available: {available(self._machines)})"

@@ -147,7 +147,7 @@ class Resolver:
                 for kind in (POD, SERVICE, *_TEMPLATE_KINDS):
                     await self.objects(kind)
 
-    async def resolve(self, name: str, namespace: str, port: int = 0) -> Target:
+    async def resolve(self, name: str, namespace: str) -> Target:
         """Return the existing target that a name means; raises UsageError."""
         candidates = readings(name, namespace)
         for target in await self._readings(name, namespace):
@@ -155,7 +155,7 @@ class Resolver:
                 if target.name in self._machines:
                     return target
             elif await self.exists(target):
-                await self._check(target, name, port)
+                await self._check(target, name)
                 return target
         raise UnknownTargetError(f"link: {await self.unknown(name, candidates)}", name)
 
@@ -223,19 +223,12 @@ class Resolver:
         start = (spec.get("ordinals") or {}).get("start", 0)
         return int(ordinal or start) in range(start, start + spec.get("replicas", 0))
 
-    async def _check(self, target: Target, name: str, port: int) -> None:
+    async def _check(self, target: Target, name: str) -> None:
         """Reject a target on which a fault would have no effect."""
         found = None if target.kind == SELECTOR else await self._get(target)
         spec = {} if found is None else found["spec"]
-        if target.kind == SERVICE:
-            if not spec.get("selector"):
-                raise UsageError(f"link: {name} has no selector; name its pods or nodes instead")
-            ports = {each["port"]: each.get("targetPort") for each in spec.get("ports") or ()}
-            if port in ports and port not in ports.values() and isinstance(ports[port], int):
-                raise UsageError(
-                    f"link: {name} forwards port {port} to port {ports[port]} of its pods; "
-                    f"select port {ports[port]}"
-                )
+        if target.kind == SERVICE and not spec.get("selector"):
+            raise UsageError(f"link: {name} has no selector; name its pods or nodes instead")
         for pod in await self.objects(POD):
             if pod["spec"].get("hostNetwork") and matches(target, pod, lambda _: spec["selector"]):
                 which = name if target.kind == POD else pod["metadata"]["name"]

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 # The paths that a description names.
 MAX_PATHS: Final = 3
-_NODE_PORTS: Final = range(30000, 32768)
 
 
 class End(NamedTuple):
@@ -56,12 +55,6 @@ class Path(NamedTuple):
     def is_translated(self) -> bool:
         """Whether the client has dialed another address than the server's, such as a Service's."""
         return self.flow["dialed"] != self.flow["server"]
-
-    @property
-    def is_to_node_port(self) -> bool:
-        """Whether a pod has called a NodePort, which another node may have passed on."""
-        is_to_node = bool(self.server.machine and not self.server.pod)
-        return bool(self.client.pod) and is_to_node and self.flow["dialed_port"] in _NODE_PORTS
 
     @property
     def is_opaque(self) -> bool:
@@ -220,11 +213,6 @@ def link_remedies(fault: LinkFault, paths: Sequence[Path]) -> Iterator[str]:
             yield (
                 "An address from url() or a NodePort on the host bypasses the client's pod: use "
                 "the Service's name in served code, and session(pod=…) in the test"
-            )
-        elif fault.involves_pods and fault.far and path.is_to_node_port:
-            yield (
-                "A NodePort masquerades its client, so a fault between pods does not recognize "
-                "that traffic: call the Service by its name, or name the nodes"
             )
         elif fault.involves_pods and path.client.pod.partition("/")[2].startswith("call-"):
             yield "call() creates a pod for each call: pass pod= to use that of the fault"

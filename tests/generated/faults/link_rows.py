@@ -45,12 +45,7 @@ def _is_valid(values: Mapping[str, str]) -> bool:
         return False
     if placement.client == "host-0" and via != "address" and values["packets"] != "small":
         return False  # A node's socket uses the MTU of the route before the translation.
-    if (values["sides"], via) == ("one-workload", "node-port"):
-        return False  # The receiver takes a masqueraded replica for its node.
-    if protocol == "ping":
-        return via == "address" and values["flow"] == "new"
-    # The manual's exception for a pod with its node's address behind a Service.
-    return via == "address" or values["sides"] != "pod-and-node-address"
+    return protocol != "ping" or (via == "address" and values["flow"] == "new")
 
 
 def _has_exact_times(values: Mapping[str, str]) -> bool:

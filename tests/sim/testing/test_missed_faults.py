@@ -170,11 +170,6 @@ async def never_began(cluster: podwire.Cluster) -> None:
         assert await fetch(cluster)
 
 
-async def masqueraded(cluster: podwire.Cluster) -> None:
-    async with cluster.cut("shop", "bank"):
-        assert await fetch(cluster, host=f"{cluster.node('node-1').address}:30080")
-
-
 async def pod_calls_api(cluster: podwire.Cluster) -> None:
     address = (await cluster.get("service/kubernetes"))["spec"]["clusterIP"]
     async with cluster.cut("node-1", "node-2"):
@@ -202,7 +197,6 @@ MISPLACED = {
     scheduled_too_late: ("at 5 s, the fault", "sent no requests"),
     scheduled_too_early: ("at 0 s, the fault", "sent no requests"),
     never_began: ("at 5 s, the fault 'cut shop bank' never began",),
-    masqueraded: ("A NodePort masquerades its client",),
     pod_calls_api: ("pod default/shop on node-0 → controlplane",),
     one_of_two: ("'default/shop ↔ default/near is cut'", SHOP_TO_BANK),
 }

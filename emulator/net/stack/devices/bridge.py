@@ -277,8 +277,8 @@ class Bridge(Device):
                 return
             skb.data = packet.data
             faults = self.ns.kernel.pod_impairments
-            if faults is not None and (links := faults.hidden_by_nat(packet)):
-                drop = faults.impair(links, skb, partial(self._resume, out, skb), out.mtu)
+            if faults is not None and (detention := faults.after_nat(packet)) is not None:
+                drop = faults.detain(detention, skb, partial(self._resume, out, skb), out.mtu)
                 if drop is not None:
                     self.ns.discard(packet, drop)
                 return

@@ -237,10 +237,31 @@ class IpPath(ABC):
         if drop is not None:
             ns.discard(packet, drop)
             return None
-        drop = self._to_protocol(dev, packet)
+        faults = ns.kernel.pod_impairments
+        detention = (
+            faults.after_nat(packet) if faults is not None and ns is ns.kernel.root else None
+        )
+        if faults is not None and detention is not None:
+            resume = partial(self._resume_delivery, dev, packet)
+            drop = faults.detain(detention, packet, resume, packet.frag_size)
+        else:
+            drop = self._to_protocol(dev, packet)
         if drop is not None:
             ns.discard(packet, drop)
         return None
+
+    def _resume_delivery(self, dev: Device, original: Packet, data: bytes) -> None:
+        """Deliver a segment of ``original`` that has passed its impairments."""
+        packet = Packet(data, in_dev=original.in_dev)
+        packet.mark, packet.trace = original.mark, original.trace
+        if packet.frag & FRAGMENT_MASK:
+            complete = self._reassembler.add(packet)
+            if complete is None:
+                return
+            packet = complete
+        drop = self._to_protocol(dev, packet)
+        if drop is not None:
+            self._ns.discard(packet, drop)
 
     def _to_protocol(self, dev: Device, packet: Packet) -> Drop | None:
         ns = self._ns
@@ -384,10 +405,10 @@ class IpPath(ABC):
             return drop
         faults = self._ns.kernel.pod_impairments
         if faults is not None and self._ns is self._ns.kernel.root:
-            links = faults.hidden_by_nat(packet)
-            if links:
+            detention = faults.after_nat(packet)
+            if detention is not None:
                 resume = partial(self._resume, out, packet, route)
-                return faults.impair(links, packet, resume, route.mtu or out.mtu)
+                return faults.detain(detention, packet, resume, route.mtu or out.mtu)
         return self._transmit(out, packet, route)
 
     def _resume(self, out: Device, original: Packet, route: Route, data: bytes) -> None:

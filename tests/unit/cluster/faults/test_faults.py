@@ -194,7 +194,6 @@ async def test_a_target_is_planned_and_healed_by_its_name(
         ("client,node-0", "node-1", 0, "do not mix them on one side"),
         ("client", "app=proxy", 0, r"'proxy' uses its node's network .*; name node-0 instead"),
         ("client", "service/kubernetes", 0, "has no selector"),
-        ("client", "service/web", 80, "select port 8080"),
         ("client", "pod/client", 0, "on both sides"),
         ("node-0", "node-1", 80, "only for links between pods"),
         ("etcd", "controlplane", 0, "not emulated"),

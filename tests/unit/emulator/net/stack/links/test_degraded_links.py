@@ -21,6 +21,7 @@ from podwire.emulator.net.faults import (
 from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+from podwire.emulator.net.stack.devices.real_senders import RealSenders
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
@@ -49,11 +50,10 @@ class Pods:
     def fail(self, *faults: LinkFault) -> None:
         hosts = {self.segment.node_ip(number): machine(f"node-{number}") for number in range(2)}
         for kernel in self.segment.kernels:
-            kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
+            senders = RealSenders(lambda _: "", lambda *_: None)
+            kernel.pod_impairments = PodImpairments(kernel, faults, senders) if faults else None
             if faults:
-                spaces = map(kernel.netns, kernel.netns_names())
-                local = {info.ip for ns in spaces for info in ns.addrs()}
-                kernel.pod_impairments.set_endpoints(PODS, hosts, local)
+                kernel.pod_impairments.set_endpoints(PODS, hosts)
             kernel.invalidate_flows()
 
     def reaches(self, ns: NetNs, address: str) -> bool:
