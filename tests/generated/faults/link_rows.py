@@ -269,6 +269,8 @@ LINK_ROWS: Final = (
         "netem-limit",
         "limit",
         lambda run: tc(run, "netem delay 45500us limit 25", delay=0.0455, queue_packets=25),
+        # At a node, each of the cluster's own packets takes the place of a message.
+        sides=("pod-device",),
         **_FULL_QUEUE,
     ),
     _row("tbf-rate", "rate burst", _tbf, allows=_has_exact_times),
