@@ -34,9 +34,8 @@ class Scene(NamedTuple):
     async def route(self, on: str) -> str:
         return await self.sh(on, f"ip route get {self.address}")
 
-    async def transfer(self, address: str = "", port: int = 7, on: str = "client") -> None:
-        network = self.cluster.network(on)
-        reader, writer = await network.open_connection(address or self.address, port)
+    async def transfer(self) -> None:
+        reader, writer = await self.cluster.network("client").open_connection(self.address, 7)
         with contextlib.closing(writer):
             writer.write(bytes(SIZE))
             await asyncio.wait_for(reader.readexactly(SIZE), 5)
@@ -106,7 +105,8 @@ def test_the_report_reaches_the_client_of_a_masqueraded_connection() -> None:
                 lambda: scene.sh("node-0", "iptables -t nat -S"),
                 lambda text: "DNAT" in text and f"{scene.address}:7" in text,
             )
-            await scene.transfer("172.24.0.11", port, on="node/node-2")
+            send = f"head -c {SIZE} /dev/zero | nc -w 5 172.24.0.11 {port} | wc -c"
+            assert int(await scene.sh("node-2", send)) == SIZE
             assert " mtu 1380" in await scene.sh("node-2", "ip route get 172.24.0.11")
 
     podwire.run(main, time="virtual", seed=1)
