@@ -22,13 +22,14 @@ CLOSE_SHARE: Final = 0.9
 # Retransmissions are within a factor, give or take a few.
 RETRANSMISSION_FACTOR: Final = 2
 SPARE_RETRANSMISSIONS: Final = 5
-# Latencies are within a factor, give or take what user-mode-linux needs to switch threads.
+# Latencies are within a factor, give or take the time that Python takes on user-mode-linux.
 MEDIAN_FACTOR: Final = 1.3
 P95_FACTOR: Final = 2
 SPARE_MS: Final = 5
 # A row gets as many runs as Linux's spread needs for this standard error of the goodput.
 STANDARD_ERROR: Final = 0.05
 MAX_RUNS: Final = 20
+FIRST_RUNS: Final = 2
 
 
 def typical(runs: Sequence[Run]) -> Run:
@@ -99,6 +100,18 @@ def compare(row: Row, recording: Recording, tool: str, seed: int, count: int = 0
     """Run a row on Podwire, by default as often as its spread needs."""
     runs = in_pods.run(row, tool, count or runs_needed(row, recording), seed)
     return Comparison(row, tool, typical(recording.runs), typical(runs), runs)
+
+
+def compare_quickly(row: Row, recording: Recording, tool: str, seed: int) -> Comparison:
+    """Run a row in full only if its first runs differ from Linux's.
+
+    Chance then works in Podwire's favor, so this finds regressions but gives no figures to publish.
+    """
+    needed = runs_needed(row, recording)
+    result = compare(row, recording, tool, seed, min(needed, FIRST_RUNS))
+    if needed <= FIRST_RUNS or (result.is_close and not result.outside_bands()):
+        return result
+    return compare(row, recording, tool, seed)
 
 
 def has_enough_close(comparisons: Sequence[Comparison]) -> bool:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import podwire
 from tests.generated.tcp import workloads
-from tests.generated.tcp.workloads import PORT, Run
+from tests.generated.tcp.workloads import PORT, Run, Stream
 from tests.support import builders
 
 if TYPE_CHECKING:
@@ -24,31 +24,6 @@ PAUSE_S: Final = (1, 3)
 # A run that takes longer, or whose connection fails, has this goodput.
 DEADLINE_S: Final = 1000
 FAILED: Final = Run(goodput_kbit=0.1, median_ms=DEADLINE_S * 1000, p95_ms=DEADLINE_S * 1000)
-
-
-class _End(asyncio.Protocol):
-    def __init__(self) -> None:
-        self._unread = self._wanted = 0
-        self._has_enough = asyncio.Event()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self.transport = transport
-
-    def data_received(self, data: bytes) -> None:
-        self._unread += len(data)
-        if self._unread >= self._wanted:
-            self._has_enough.set()
-
-    async def send(self, size: int) -> None:
-        self.transport.write(bytes(size))
-
-    async def receive(self, size: int) -> None:
-        self._wanted = size
-        while self._unread < size:
-            self._has_enough.clear()
-            await self._has_enough.wait()
-        self._unread -= size
 
 
 @contextlib.asynccontextmanager
@@ -79,16 +54,16 @@ async def _retransmissions(cluster: podwire.Cluster) -> int:
 
 
 async def _run_once(cluster: podwire.Cluster, row: Row, address: str) -> Run:
-    accepted: asyncio.Future[_End] = asyncio.get_running_loop().create_future()
+    accepted: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
 
-    def accept() -> _End:
-        accepted.set_result(end := _End())
+    def accept() -> Stream:
+        accepted.set_result(end := Stream())
         return end
 
     before = await _retransmissions(cluster)
     server = await cluster.network("server").create_server(accept, address, PORT)
     with contextlib.closing(server):
-        _, client = await cluster.network("client").create_connection(_End, address, PORT)
+        _, client = await cluster.network("client").create_connection(Stream, address, PORT)
         try:
             async with asyncio.timeout(DEADLINE_S):
                 run = await workloads.measure(row, client, accepted)

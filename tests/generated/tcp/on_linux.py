@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tests.generated.tcp import table, workloads
-from tests.generated.tcp.workloads import PORT, Run
+from tests.generated.tcp.workloads import PORT, End, Run, Stream
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,6 +38,8 @@ RANDOM_RUNS: Final = 10
 PHASES_S: Final = {"fast": 25, "requests": 65, "transfers": 165}
 # The expected goodput of all concurrent runs, which takes about a third of the CPU.
 MAX_KBIT: Final = 30_000
+# Requests wake up the event loop, so their packets count this many times.
+REQUEST_COST: Final = 5
 # So that a random row has enough runs in time, it gets a path for each of these in one run.
 SECONDS_PER_PATH: Final = 1.5
 MAX_PATHS: Final = 3
@@ -46,12 +48,15 @@ STAGGER_S: Final = 0.05
 _ZEROS: Final = memoryview(bytearray(20_000_000))
 
 
-class _End:
-    """Blocks in a thread: an event loop that woke up for each packet would exhaust the CPU."""
+class _BlockingEnd:
+    """For transfers, where an event loop that woke up for each packet would exhaust the CPU.
+
+    Requests use ``Stream``, because each switch between threads takes a millisecond.
+    """
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setblocking(True)
 
     async def send(self, size: int) -> None:
         await asyncio.to_thread(self._socket.sendall, _ZEROS[:size])
@@ -59,9 +64,6 @@ class _End:
     async def receive(self, size: int) -> None:
         discard_all = socket.MSG_WAITALL | socket.MSG_TRUNC
         assert await asyncio.to_thread(self._socket.recv_into, _ZEROS, size, discard_all) == size
-
-    def close(self) -> None:
-        self._socket.close()
 
 
 @contextlib.contextmanager
@@ -126,13 +128,28 @@ class _Path:
             client = socket.socket()
         with _within(self._ends[1]):
             listener = socket.create_server((SERVER, PORT))
-        before = self._retransmissions()
-        with client, listener:
-            await asyncio.to_thread(client.connect, (SERVER, PORT))
-            accepting = asyncio.create_task(asyncio.to_thread(lambda: _End(listener.accept()[0])))
-            run = await workloads.measure(self.row, _End(client), accepting)
+        loop, before = asyncio.get_running_loop(), self._retransmissions()
+        with listener, contextlib.ExitStack() as stack:
+            stack.enter_context(client)
+
+            async def end_of(sock: socket.socket) -> End:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if not self.row.load:
+                    return _BlockingEnd(sock)
+                transport, end = await loop.create_connection(Stream, sock=sock.dup())
+                stack.callback(transport.close)
+                return end
+
+            async def accept() -> End:
+                sock, _ = await loop.sock_accept(listener)
+                return await end_of(stack.enter_context(sock))
+
+            listener.setblocking(False)
+            client.setblocking(False)
+            await loop.sock_connect(client, (SERVER, PORT))
+            end = await end_of(client)
+            run = await workloads.measure(self.row, end, loop.create_task(accept()))
             run = run._replace(retransmissions=self._retransmissions() - before)
-            (await accepting).close()
         # Lets the last packets leave the queues.
         await asyncio.sleep(4 * self.row.delay / 1000)
         return run
@@ -140,6 +157,10 @@ class _Path:
 
 def _seconds(row: Row) -> float:
     return row.size * (workloads.REQUESTS if row.load else 1) / 125 / row.expected_kbit
+
+
+def _cost(row: Row) -> float:
+    return row.expected_kbit * (REQUEST_COST if row.load else 1)
 
 
 def _paths_of(row: Row) -> list[_Path]:
@@ -168,7 +189,7 @@ async def _start_threads(count: int) -> None:
 
 async def _record(paths: list[_Path], runs: dict[Row, list[Run]], duration_s: float) -> None:
     """Run each path repeatedly, and as many of them concurrently as the CPU allows."""
-    await _start_threads(4 * len(paths))
+    await _start_threads(1 + 2 * sum(not path.row.load for path in paths))
     deadline = time.monotonic() + duration_s
     started = dict.fromkeys(runs, 0)
     running: dict[asyncio.Task[Run], _Path] = {}
@@ -178,8 +199,8 @@ async def _record(paths: list[_Path], runs: dict[Row, list[Run]], duration_s: fl
         if path and started[path.row] and time.monotonic() + _seconds(path.row) > deadline:
             idle.remove(path)
             continue
-        load = sum(each.row.expected_kbit for each in running.values())
-        if path and (not running or load + path.row.expected_kbit <= MAX_KBIT):
+        load = sum(_cost(each.row) for each in running.values())
+        if path and (not running or load + _cost(path.row) <= MAX_KBIT):
             idle.remove(path)
             started[path.row] += 1
             running[asyncio.create_task(path.run())] = path

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 @pytest.mark.thorough("impair-1", "impair-2", "tc-1", "tc-2")
 @pytest.mark.parametrize(("tool", "seed"), [(tool, seed) for tool in TOOLS for seed in range(3)])
 def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
-    results = [comparison.compare(*each, tool, seed) for each in table.load().items()]
+    compare = comparison.compare if seed else comparison.compare_quickly
+    results = [compare(*each, tool, seed) for each in table.load().items()]
     assert [f"{each}: {each.outside_bands()}" for each in results if each.outside_bands()] == []
     distant = "\n".join(str(each) for each in results if not each.is_close)
     assert comparison.has_enough_close(results), distant

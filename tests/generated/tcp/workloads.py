@@ -27,6 +27,33 @@ class End(Protocol):
         """Wait for this many bytes, and read them as they arrive."""
 
 
+class Stream(asyncio.Protocol):
+    """An ``End`` on asyncio's transports."""
+
+    def __init__(self) -> None:
+        self._unread = self._wanted = 0
+        self._has_enough = asyncio.Event()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        assert isinstance(transport, asyncio.Transport)
+        self.transport = transport
+
+    def data_received(self, data: bytes) -> None:
+        self._unread += len(data)
+        if self._unread >= self._wanted:
+            self._has_enough.set()
+
+    async def send(self, size: int) -> None:
+        self.transport.write(bytes(size))
+
+    async def receive(self, size: int) -> None:
+        self._wanted = size
+        while self._unread < size:
+            self._has_enough.clear()
+            await self._has_enough.wait()
+        self._unread -= size
+
+
 class Run(NamedTuple):
     """One measurement.  Retransmissions are those of both ends; a transfer has no latencies."""
 
@@ -54,12 +81,14 @@ async def measure(row: Row, client: End, accepted: Awaitable[End]) -> Run:
         return Run(size * 8 / 1000 / (now() - connected_at))
     interval_s = size * 8 / (row.rate * 1000 * row.load / 100)
     due = [now() + index * interval_s for index in range(REQUESTS)]
+    sent: list[float] = []
     latencies: list[float] = []
 
     async def request() -> None:
         # On schedule, also while responses are outstanding.
         for at in due:
             await asyncio.sleep(at - now())
+            sent.append(now())
             await client.send(size)
 
     async def respond() -> None:
@@ -69,9 +98,9 @@ async def measure(row: Row, client: End, accepted: Awaitable[End]) -> Run:
             await server.send(RESPONSE_BYTES)
 
     async def collect() -> None:
-        for at in due:
+        for index in range(REQUESTS):
             await client.receive(RESPONSE_BYTES)
-            latencies.append((now() - at) * 1000)
+            latencies.append((now() - sent[index]) * 1000)
 
     await asyncio.gather(request(), respond(), collect())
     p95_ms = statistics.quantiles(latencies, n=20, method="inclusive")[-1]
