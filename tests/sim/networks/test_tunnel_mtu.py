@@ -161,5 +161,9 @@ def test_vxlan_over_ipv6_is_a_black_hole_if_it_leaves_less_than_1280() -> None:
             text = str(await scene.cluster.trace("client", f"[{scene.address}]:7"))
             assert "Packets over 1210 bytes are dropped at node-0's flannel-v6.1" in text
             assert "Raise the link's MTU by 70 or more" in text
+            await scene.sh("node-0", "ip link set eth0 mtu 1290")
+            await scene.sh("r1", "ip link set eth1 mtu 1500")
+            text = str(await scene.cluster.trace("client", f"[{scene.address}]:7"))
+            assert "flannel-v6.1 (node-0's eth0 has MTU 1290 instead of 1500)" in text
 
     podwire.run(main, time="virtual", seed=1)

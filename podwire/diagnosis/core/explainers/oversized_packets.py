@@ -49,6 +49,8 @@ if TYPE_CHECKING:
 
 _CALICO_CONFIG: Final = Subject("ConfigMap", "calico-config", "kube-system")
 _RESTART_CALICO: Final = "kubectl -n kube-system rollout restart daemonset/calico-node"
+# The bytes that a tunnel device adds, over IPv4 and over IPv6.
+_OVERHEADS: Final = {"ipip": (20,), "vxlan": (50, 70)}
 
 
 class _Setting(NamedTuple):
@@ -81,6 +83,7 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
     tunnel = _refusing_tunnel(loss, drop)
     if tunnel is not None:
         limit, where = drop["mtu"], f"{place}'s {tunnel['name']}"
+        device = _limiting_nic(place, tunnel, limit)
     elif device is None:
         limit, where = drop["mtu"] or drop["link_mtu"], f"a link or route of {place}"
     else:
@@ -94,12 +97,13 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
     overhead = outermost_header(drop)["length"] - drop["header"]["length"]
     if device and (reset := _reset_mtu(loss, device)):
         before = reset.effect["before"].removeprefix("mtu ")
-        cause += f" (its MTU was {before} until {shown_command(reset.change)})"
+        whose = f"{device['name']}'s" if tunnel else "its"
+        cause += f" ({whose} MTU was {before} until {shown_command(reset.change)})"
         repairs["restore the MTU"] = undo_everywhere(place.node, reset.change, loss.evidence)
         mtu_age_s = reset.age_s
-    elif changed := _changed_mtu(loss, outermost_header(drop)["length"]):
+    elif changed := _changed_mtu(loss, outermost_header(drop)["length"], tunnel and device):
         is_that_device = device is not None and changed.deviation["subject"] == device["name"]
-        if changed.place != place or not is_that_device:
+        if changed.place != place or not is_that_device or tunnel:
             cause += f" ({sentence(changed.place, changed.deviation)})"
         repair = changed.place.command(reported(changed.deviation["repair"]))
         repairs["restore the MTU"] = str(repair)
@@ -107,8 +111,7 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
             mtu_age_s = origin.age_s
     elif reason := _lack_of_room(drop, tunnel, limit):
         cause += f" ({reason}"
-        is_own_limit = device is not None or tunnel is not None
-        if is_own_limit and (setting := _excessive_setting(loss.evidence, limit - overhead)):
+        if device and (setting := _excessive_setting(loss.evidence, limit - overhead)):
             cause += f"; {setting.clause}"
             repairs["leave room for the tunnel's header"] = setting.commands
             mtu_age_s = setting.age_s
@@ -134,10 +137,18 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
 def _refusing_tunnel(loss: Loss, drop: Step) -> Device | None:
     """Return the tunnel that has dropped a packet for the MTU of its outer path, or None."""
     device = loss.place.device(drop["device"])
-    if device is None or device["kind"] not in TUNNELS or drop["outer"]:
+    if device is None or device["kind"] not in _OVERHEADS or drop["outer"]:
         return None
     # A drop on the way from a tunnel names it too, but as the incoming device.
     return device if drop["mtu"] and not drop["in_device"] else None
+
+
+def _limiting_nic(place: NetworkNamespace, tunnel: Device, limit: int) -> Device | None:
+    """Return the NIC whose MTU leaves a tunnel exactly ``limit``; None if a router's does."""
+    for device in place.state["devices"]:
+        if device["kind"] == "underlay" and device["mtu"] - limit in _OVERHEADS[tunnel["kind"]]:
+            return device
+    return None
 
 
 def _lack_of_room(drop: Step, tunnel: Device | None, limit: int) -> str:
@@ -191,12 +202,18 @@ def _excessive_setting(evidence: Evidence, largest: int) -> _Setting | None:
     return _Setting(undo.clause, commands, evidence.journal_time - undo.change["time"])
 
 
-def _changed_mtu(loss: Loss, length: int) -> _ChangedMtu | None:
-    """Return the changed MTU that has most likely lost a packet of this length, or None."""
+def _changed_mtu(loss: Loss, length: int, nic: Device | None) -> _ChangedMtu | None:
+    """Return the changed MTU that has most likely lost a packet of this length, or None.
+
+    ``nic`` is the device for which a tunnel has refused the packet, and which it never reached.
+    """
     changes = []
     for place in loss.places:
         for deviation in deviations_at(place, loss.evidence):
             is_repairable_mtu = key_of(deviation) == "mtu" and deviation["repair"]
+            is_of_nic = nic and place == loss.place and deviation["subject"] == nic["name"]
+            if is_repairable_mtu and is_of_nic:
+                return _ChangedMtu(place, deviation)
             if not is_repairable_mtu or deviation["subject"] not in loss.devices_at(place):
                 continue
             # A lowered MTU that the packet fits has no part in its loss.
