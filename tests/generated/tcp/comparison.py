@@ -29,6 +29,8 @@ SPARE_MS: Final = 5
 # A row gets as many runs as Linux's spread needs for this standard error of the goodput.
 STANDARD_ERROR: Final = 0.05
 MAX_RUNS: Final = 20
+# Of all runs of a transfer.  A megabyte takes a quarter of a second of CPU time.
+MAX_BYTES: Final = 25_000_000
 FIRST_RUNS: Final = 2
 
 
@@ -46,7 +48,8 @@ def typical(runs: Sequence[Run]) -> Run:
 def runs_needed(row: Row, recording: Recording) -> int:
     """Return how often Podwire runs a row."""
     least = 3 if row.is_random else 1
-    return min(max(math.ceil((spread(recording.runs) / STANDARD_ERROR) ** 2), least), MAX_RUNS)
+    needed = math.ceil((spread(recording.runs) / STANDARD_ERROR) ** 2)
+    return max(min(needed, MAX_RUNS, int(MAX_BYTES / row.size)), least)
 
 
 def _is_within(one: float, other: float, factor: float, spare: float = 0) -> bool:

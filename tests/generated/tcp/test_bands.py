@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
     compare = comparison.compare if seed else comparison.compare_quickly
     results = [compare(*each, tool, seed) for each in table.load().items()]
-    assert [f"{each}: {each.outside_bands()}" for each in results if each.outside_bands()] == []
+    outside = [f"{each}: {each.outside_bands()}" for each in results if each.outside_bands()]
+    assert not outside, "\n".join(outside)
     distant = "\n".join(str(each) for each in results if not each.is_close)
     assert comparison.has_enough_close(results), distant
 
