@@ -35,9 +35,9 @@ class Scoreboard:
     ``lost`` waits for its retransmission.  ``unproven`` is what the last recovery has sent again,
     and is not known to be needless.
 
-    ``deliver`` leaves the round trip of the newest data that was sent once in ``sample_s``, and
-    during a recovery its position in ``sampled``.  ``resent_rtt_s`` is the time since the
-    retransmission of other data.  Both times are negative if the ACK gives none.
+    ``deliver`` leaves the round trip of the newest data that was sent once in ``sample_s``.
+    ``resent_rtt_s`` is the time since the retransmission of other data.  Both times are negative
+    if the ACK gives none.
     """
 
     __slots__ = (
@@ -58,7 +58,6 @@ class Scoreboard:
         "resent_rtt_s",
         "sacked",
         "sample_s",
-        "sampled",
         "unproven",
     )
 
@@ -68,7 +67,6 @@ class Scoreboard:
         self.resent = RangeSet()
         self.unproven = RangeSet()
         self.sample_s = self.resent_rtt_s = -1.0
-        self.sampled = start
         # How often data has arrived after later data, and how often twice.
         self.reorderings = self.duplicates = 0
         # The end and the time of first transmissions; those below ``_judged`` are not in flight.
@@ -94,6 +92,25 @@ class Scoreboard:
         self.lost.remove(start, end)
         self.resent.add(start, end)
         self._again.append((start, end, now))
+
+    def resent_at(self, seq: int) -> float:
+        """Return the time of a byte's retransmission; minus infinity if none is in flight."""
+        for start, end, sent_at in self._again:
+            if start <= seq < end:
+                return sent_at
+        return float("-inf")
+
+    def awaits_resent(self) -> bool:
+        """Return whether data that was sent again has not arrived yet."""
+        return any(self.sacked.gaps(start, end) for start, end in self.resent.ranges)
+
+    def is_original(self, seq: int, now: float, soonest_s: float) -> bool:
+        """Return whether a byte's ACK is for its first transmission.
+
+        The ACK of a retransmission takes at least ``soonest_s``.
+        """
+        is_too_early = now - self.resent_at(seq) < soonest_s - _PRECISION_S
+        return is_too_early or bool(self.resent.gaps(seq, seq + 1))
 
     def deliver(
         self, una: int, ack: int, blocks: list[tuple[int, int]], now: float, min_rtt_s: float
@@ -128,10 +145,9 @@ class Scoreboard:
         once = self.resent.gaps(start, end)
         if once:
             self.reorderings += is_overtaken
-            self.sampled = once[-1][1] - 1
-            sent_at = self._first_time(self.sampled)
+            sent_at = self._first_time(once[-1][1] - 1)
             self.sample_s = now - sent_at
-            self._note_newest(sent_at, self.sampled + 1, now)
+            self._note_newest(sent_at, once[-1][1], now)
         if once == [(start, end)]:
             return False
         for left, right, sent_at in self._again:
@@ -222,6 +238,6 @@ class Scoreboard:
         self._again = deque(each for each in self._again if each[0] >= end)
 
     def revive(self, una: int) -> None:
-        """Take what was marked as lost for being in flight again."""
+        """Take what was marked as lost for being in flight again, until more overtakes it."""
         self.lost.clear()
-        self._judged = una
+        self._judged, self._newest_at = una, float("-inf")

@@ -7,7 +7,8 @@ the position ``end``.  ``scoreboard.py`` knows what is delivered and what is los
 
 Nothing that is sent later reveals a loss at the tail, so after two round trips without an ACK one
 segment is sent as a probe (RFC 8985 section 7).  A reduction of the congestion window is undone if
-all its retransmissions prove needless, or if a timeout was too early (F-RTO, RFC 5682).
+all its retransmissions prove needless, or if the first transmissions fill the holes after all.
+After a timeout, new data gives them the time to do so (F-RTO, RFC 5682).
 """
 
 from __future__ import annotations
@@ -213,6 +214,12 @@ class SendState:
         if sack:
             blocks = [(a, b) for a, b in sack if self.sack_ok and max(a, ack) < b <= self.nxt]
             has_duplicate = self.sack_ok and self._note_duplicate(ack, sack)
+        # What Linux learns from the echoed timestamp (RFC 3522): the hole was delayed, not lost.
+        was_delayed = (
+            self._is_undoable
+            and una < min(ack, self.recover)
+            and board.is_original(una, now, self._soonest_answer_s())
+        )
         delivered = board.deliver(una, ack, blocks, now, self.rtt.minimum)
         flight = self.nxt - una
         if has_duplicate:  # a retransmission has caused this ACK
@@ -227,11 +234,13 @@ class SendState:
         elif duplicate and not self.sack_ok:
             self._dupacks += 1
             delivered = self.mss
+        elif board.sample_s >= 0 and board.resent_at(una) > now - board.sample_s:
+            self.rto_at = now + self.rtt.rto()  # the retransmission is behind this data in a queue
         is_usual = not (board.sacked.total or board.resent.total or self._dupacks)
         if is_usual and self.recovery is Recovery.OPEN and not self._is_undoable:
             self._awaits_reordering = False
         else:
-            self._review_recovery(is_advance=ack > una)
+            self._review_recovery(is_advance=ack > una, was_delayed=was_delayed)
             self._detect_losses(delivered, now, is_advance=ack > una)
         cc = self.cc
         is_limited = self._cwnd_limited or (cc.cwnd < cc.ssthresh and 2 * flight > cc.cwnd)
@@ -287,18 +296,24 @@ class SendState:
 
     # -- recovery ----------------------------------------------------------------------------
 
-    def _review_recovery(self, *, is_advance: bool) -> None:
+    def _soonest_answer_s(self) -> float:
+        """Return the shortest usual round trip; packets that overtake others lower the minimum."""
+        rtt = self.rtt
+        return max(rtt.minimum, (rtt.srtt or 0.0) / 2) if self.board.reorderings else rtt.minimum
+
+    def _review_recovery(self, *, is_advance: bool, was_delayed: bool) -> None:
         """End a recovery that is complete, and undo one that proves needless."""
         board, is_complete = self.board, self.una >= self.recover
         is_needless = self._is_undoable and self.cc.sent > 0 and not board.unproven.total
+        if was_delayed and not is_needless:
+            # In fast recovery, another retransmission may still repair a real loss.
+            is_needless = is_complete or self.recovery is Recovery.LOSS or not board.awaits_resent()
         if self._doubts_timeout:
-            # Data from before the timeout has arrived, although it was sent only once.
-            is_old = is_advance and board.sample_s >= 0 and board.sampled < self.recover
-            is_needless = is_needless or is_old
             self._doubts_timeout = self._doubts_timeout - 1 if is_advance else 0
+        if is_needless or was_delayed:
+            board.revive(self.una)
         if is_needless:
             self.cc.undo()
-            board.revive(self.una)
         elif is_complete and self.recovery is Recovery.FAST:
             self.cc.end_reduction()
         if is_needless or is_complete:

@@ -89,6 +89,25 @@ def test_an_ack_that_is_too_early_for_the_retransmission_undoes_the_reduction() 
     assert flow.snd.cc.cwnd >= 10 * MSS < flow.snd.cc.ssthresh
 
 
+def test_a_hole_that_its_original_fills_ends_the_retransmissions() -> None:
+    flow = Flow(10)
+    assert flow.ack(RTT_S / 2, 0, (7, 10)) != []
+    assert flow.snd.board.lost.total > 0
+    for upto in range(1, 7):
+        assert flow.ack(RTT_S / 2 + upto / 1000, upto, (7, 10)) == []
+    assert flow.snd.recovery is Recovery.OPEN
+    assert flow.snd.cc.cwnd >= 10 * MSS
+
+
+def test_a_retransmission_does_not_time_out_while_the_queue_before_it_drains() -> None:
+    flow = Flow(10)
+    assert flow.ack(RTT_S, 0, (1, 4))[0] == 0
+    for end in range(5, 11):
+        now = end * RTT_S / 2
+        assert flow.snd.rto_at > now
+        assert flow.ack(now, 0, (1, end)) == []
+
+
 def test_the_report_of_a_duplicate_undoes_the_reduction_and_widens_the_window() -> None:
     flow = Flow(10)
     flow.ack(RTT_S, 0, (1, 10))
