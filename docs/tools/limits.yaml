@@ -59,14 +59,6 @@ TCP:
     probes:
       - run: sysctl -w net.ipv4.tcp_ecn=1
         rejected: '"net.ipv4.tcp_ecn": not emulated'
-  - text: DSACK
-    probes:
-      - run: sysctl -w net.ipv4.tcp_dsack=1
-        rejected: '"net.ipv4.tcp_dsack": not emulated'
-  - text: RACK's detection of lost retransmissions
-    probes:
-      - run: sysctl -w net.ipv4.tcp_recovery=1
-        rejected: '"net.ipv4.tcp_recovery": not emulated'
 
 netfilter:
   - text: Other nftables tables and rules
