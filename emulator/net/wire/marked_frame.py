@@ -58,6 +58,17 @@ def is_ipv6_traffic(ethertype: int, packet: bytes) -> bool:
     return ethertype == ETHERTYPE_IPV6 and ipv6.has_header(packet) and not ndp_target(packet)[0]
 
 
+def is_resolution(data: bytes) -> bool:
+    """Return True if a datagram on this port is ARP or neighbor discovery."""
+    if not data.startswith(MARK):
+        return False
+    start = HEADER_LEN + ethernet.HEADER_LEN
+    ethertype = int.from_bytes(data[start - 2 : start])
+    if ethertype == ETHERTYPE_IPV6:
+        return bool(ndp_target(data[start:])[0])
+    return ethertype == ETHERTYPE_ARP
+
+
 def endpoints(data: bytes) -> tuple[int, int]:
     """Return the source and destination address of a datagram on this port; 0 if it has none."""
     if data.startswith(MARK):

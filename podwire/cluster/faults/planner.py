@@ -247,7 +247,9 @@ class Planner:
             raise UsageError(f"link: {both[0]} is on both sides of the link")
         fault = LinkFault(one, two, impairment, one_way)
         if impairment.port and not fault.involves_pods:
-            raise UsageError("link: a port can be selected only for links between pods")
+            raise UsageError(
+                "link: a port needs pods on at least one side; name a pod, or omit the port"
+            )
         if two and all(each.kind == MACHINE and each.name in SERVERS for each in fault.targets):
             raise UsageError(
                 "link: traffic between controlplane and etcd is not emulated; use "

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.generated.tcp import comparison, table
+from tests.generated.tcp import comparison, in_pods, table
 from tests.generated.tcp.comparison import Comparison
 from tests.generated.tcp.in_pods import TOOLS
 from tests.generated.tcp.rows import Row, random_row
@@ -28,6 +28,13 @@ def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
     assert not outside, "\n".join(outside)
     distant = "\n".join(str(each) for each in results if not each.is_close)
     assert comparison.has_enough_close(results), distant
+
+
+@pytest.mark.slow
+def test_a_long_queue_does_not_fail_the_neighbors() -> None:
+    """The queue lasts half a minute, and the nodes probe each other at a random time."""
+    runs = in_pods.run(Row(rate=128, size=1_000_000), "impair", count=4, seed=1)
+    assert [run.retransmissions for run in runs] == [0] * 4
 
 
 @pytest.mark.parametrize(

@@ -31,10 +31,13 @@ class ImpairedLink:
         self._free_at = 0.0
         self._arrivals: list[float] = []
 
-    def carry(self, packet: bytes, now: float, overhead: int = 0) -> list[tuple[float, bytes]]:
+    def carry(
+        self, packet: bytes, now: float, overhead: int = 0, *, is_urgent: bool = False
+    ) -> list[tuple[float, bytes]]:
         """Return the arrivals of a packet: none if it is dropped, two if it is duplicated.
 
-        ``overhead`` is the difference between the IP packet on the link and ``packet``.
+        ``overhead`` is the difference between the IP packet on the link and ``packet``.  An urgent
+        packet does not wait for the rate limit.
         """
         link, chance = self.impairment, self._chance
         size = len(packet) + overhead
@@ -48,7 +51,7 @@ class ImpairedLink:
         found = []
         for _ in range(2 if chance(link.duplicate) else 1):
             if len(waiting) < self.limit:
-                at = self._arrival(size, now)
+                at = self._arrival(size, now, is_urgent=is_urgent)
                 heapq.heappush(waiting, at)
                 found.append((at, packet))
         return found
@@ -64,7 +67,7 @@ class ImpairedLink:
     def _chance(self, percent: float) -> bool:
         return percent > 0 and self._rng.random() * 100 < percent
 
-    def _arrival(self, size: int, now: float) -> float:
+    def _arrival(self, size: int, now: float, *, is_urgent: bool) -> float:
         """As in netem, the rate follows the delay, so jitter reorders only without a rate."""
         link = self.impairment
         if self._chance(link.reorder):
@@ -73,7 +76,7 @@ class ImpairedLink:
         if link.jitter_s:
             latency_s += self._rng.uniform(-link.jitter_s, link.jitter_s)
         at = now + max(0.0, latency_s)
-        if link.rate:
+        if link.rate and not is_urgent:
             at = self._free_at = max(at, self._free_at) + size * 8 / link.rate
         return at
 
@@ -88,12 +91,21 @@ class ImpairedLink:
 
 
 def traverse(
-    links: Iterable[ImpairedLink], packet: bytes, now: float, overhead: int = 0
+    links: Iterable[ImpairedLink],
+    packet: bytes,
+    now: float,
+    overhead: int = 0,
+    *,
+    is_urgent: bool = False,
 ) -> list[tuple[float, bytes]] | Drop:
     """Pass a packet through several impairments; a Drop names the one that dropped it."""
     arriving = [(now, packet)]
     for link in links:
-        arriving = [each for at, data in arriving for each in link.carry(data, at, overhead)]
+        arriving = [
+            each
+            for at, data in arriving
+            for each in link.carry(data, at, overhead, is_urgent=is_urgent)
+        ]
         if not arriving:
             return _lost_on(link)
     return arriving
