@@ -6,6 +6,7 @@ within one window, so Linux uses the largest deviation of a round trip, and lowe
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 RTO_INITIAL_S: Final = 1.0  # RFC 6298 (2.1), TCP_TIMEOUT_INIT
@@ -13,6 +14,12 @@ RTO_MIN_S: Final = 0.2  # TCP_RTO_MIN, the least margin above the round trip
 RTO_MAX_S: Final = 120.0  # TCP_RTO_MAX
 # How long the smallest sample counts (net.ipv4.tcp_min_rtt_wlen).
 MIN_RTT_WINDOW_S: Final = 300.0
+
+
+def backoff_total_s(retries: int) -> float:
+    """Return how long so many retries take with the shortest timeout (tcp_model_timeout)."""
+    doubling = min(retries, int(math.log2(RTO_MAX_S / RTO_MIN_S)))
+    return ((2 << doubling) - 1) * RTO_MIN_S + (retries - doubling) * RTO_MAX_S
 
 
 class RttEstimator:
@@ -89,13 +96,13 @@ class RttEstimator:
         """A retransmission has arrived after its original: keep the backoff until a sample."""
         self.backoff, self._is_doubtful = max(self.backoff, self._ended_backoff), True
 
-    def rto(self) -> float:
+    def rto(self, *, backs_off: bool = True) -> float:
         """The timeout to arm now, doubled for each expiry since the last sample."""
         srtt = self.srtt
         timeout = RTO_INITIAL_S if srtt is None else srtt + self._margin
         if timeout < self.floor:
             timeout = self.floor
-        if self.backoff:
+        if self.backoff and backs_off:
             # The exponent is bounded so that a long persist never computes a huge power.
             timeout *= 1 << min(self.backoff, 12)
         return timeout if timeout < RTO_MAX_S else RTO_MAX_S

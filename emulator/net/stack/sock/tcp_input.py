@@ -160,11 +160,9 @@ class TcpInput(TcpOutput):
         if ack > snd.nxt:
             self._send_challenge_ack(now)
             return False
-        if ack < una:
-            if ack < una - max(snd.max_window, 1):
-                self._send_challenge_ack(now)  # RFC 5961 section 5.2
-                return False
-            ack = una
+        if ack < una and ack < una - max(snd.max_window, 1):
+            self._send_challenge_ack(now)  # RFC 5961 section 5.2
+            return False
         sack: list[tuple[int, int]] = []
         if blocks := segment.options.sack:
             base = una - 0x80000000  # the report of a duplicate is below SND.UNA

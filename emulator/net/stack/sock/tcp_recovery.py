@@ -199,8 +199,12 @@ class SendState:
         Returns True if it acknowledged something new.
         """
         una, board = self.una, self.board
-        duplicate = pure and ack == self.una and window == self.window and self.nxt > ack
-        if self.wl1 < seq or (self.wl1 == seq and self.wl2 <= ack):
+        # An ACK that a later one has overtaken still tells a duplicate by its own number.
+        twice = self._duplicate_in(ack, sack) if sack and self.sack_ok else None
+        duplicate = pure and ack == una and window == self.window and self.nxt > ack
+        if ack < una:
+            ack = una
+        elif self.wl1 < seq or (self.wl1 == seq and self.wl2 <= ack):
             if window > self.window and self.una == self.nxt:
                 self.rto_at = None  # the persist timer is no longer needed
                 self.rtt.backoff = 0
@@ -210,10 +214,12 @@ class SendState:
             self.wl1, self.wl2 = seq, ack
         if ack == una and not (sack or duplicate):
             return False
-        blocks, has_duplicate = sack, False
+        blocks, is_for_resent = sack, False
         if sack:
             blocks = [(a, b) for a, b in sack if self.sack_ok and max(a, ack) < b <= self.nxt]
-            has_duplicate = self.sack_ok and self._note_duplicate(ack, sack)
+        if twice is not None:
+            is_for_resent = board.resent.gaps(*twice) != [twice]
+            self._note_duplicate(ack, *twice)
         # What Linux learns from the echoed timestamp (RFC 3522): the hole was delayed, not lost.
         was_delayed = (
             self._is_undoable
@@ -222,7 +228,7 @@ class SendState:
         )
         delivered = board.deliver(una, ack, blocks, now, self.rtt.minimum)
         flight = self.nxt - una
-        if has_duplicate:  # a retransmission has caused this ACK
+        if is_for_resent:
             board.sample_s = -1.0
         if board.sample_s >= 0:
             self.rtt.sample(board.sample_s, now, ack, self.nxt)
@@ -251,19 +257,19 @@ class SendState:
             self._schedule_probe(now)
         return ack > una
 
-    def _note_duplicate(self, ack: int, sack: list[tuple[int, int]]) -> bool:
-        """Return whether the first block reports data that has arrived twice (RFC 2883)."""
+    def _duplicate_in(self, ack: int, sack: list[tuple[int, int]]) -> tuple[int, int] | None:
+        """Return the first block if it reports data that has arrived twice (RFC 2883)."""
         start, end = sack[0]
         is_enclosed = len(sack) > 1 and sack[1][0] <= start and end <= sack[1][1]
-        if not (start < end <= self.nxt and (end <= ack or is_enclosed)):
-            return False
+        return sack[0] if start < end <= self.nxt and (end <= ack or is_enclosed) else None
+
+    def _note_duplicate(self, ack: int, start: int, end: int) -> None:
         if ack == self.una:
             self.rtt.doubt()
         if self._probe_was_old and end >= self._probe_end - self.fin_queued:
             self._probe_was_old = False
         elif self.retransmits:
             self.board.note_duplicate(start, end, ack, self.nxt)
-        return True
 
     def _advance(self, ack: int, now: float) -> None:
         self.una = ack

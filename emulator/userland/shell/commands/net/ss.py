@@ -136,7 +136,7 @@ def _internals(ctx: ShellContext, connection: TcpConnection) -> str:
     fields = [
         (True, "reno"),
         (scale, f"wscale:{snd.scale},{scale}"),
-        (True, f"rto:{rtt.rto() * 1000:.0f}"),
+        (True, f"rto:{rtt.rto(backs_off=snd.flight > 0) * 1000:.0f}"),
         (rtt.backoff, f"backoff:{rtt.backoff}"),
         (rtt.srtt, f"rtt:{round((rtt.srtt or 0) * 1000, 3):g}/{round(rtt.var * 1000, 3):g}"),
         (True, f"mss:{snd.mss} pmtu:{ctx.ns.route_mtu(connection.remote.ip)}"),

@@ -117,6 +117,20 @@ def test_the_report_of_a_duplicate_undoes_the_reduction_and_widens_the_window() 
     assert flow.snd.board.window_s(RTT_S, RTT_S, MSS, is_recovering=False) == RTT_S / 2
 
 
+def test_the_blocks_of_an_overtaken_ack_report_no_duplicate() -> None:
+    flow = Flow(4)
+    flow.ack(RTT_S, 0, (1, 4))
+    flow.ack(RTT_S + 0.001, 4)
+    flow.snd.on_ack(0, 0, WINDOW // 2, [(MSS, 2 * MSS)], pure=True, now=RTT_S + 0.002)
+    assert (flow.snd.retransmits, flow.snd.board.duplicates, flow.snd.window) == (1, 0, WINDOW)
+
+
+def test_a_packet_that_the_network_duplicates_still_gives_a_round_trip() -> None:
+    flow = Flow(1)
+    flow.ack(RTT_S + 0.08, 1, (0, 1))
+    assert flow.snd.rtt.srtt == pytest.approx(RTT_S + 0.01)
+
+
 def test_a_timeout_that_was_too_early_costs_one_retransmission() -> None:
     flow = Flow(30)
     assert flow.timeout() == [0]

@@ -243,6 +243,19 @@ def test_a_lost_syn_is_sent_again_seven_times_over_127_seconds() -> None:
     assert c.error == linux.ETIMEDOUT
 
 
+def test_a_long_round_trip_gets_fewer_retransmissions_before_the_timeout() -> None:
+    c = established()
+    c.snd.rtt.srtt = 1.0
+    c.send(b"x")
+    now = 0.0
+    while c.state is State.ESTABLISHED:
+        out(c, now)
+        now = c.get_timer() or now
+        c.handle_timer(now=now)
+    assert 924.6 < now < 924.6 + 120 + 2
+    assert c.error == linux.ETIMEDOUT
+
+
 def test_unacknowledged_data_is_retransmitted_with_backoff_until_timeout() -> None:
     c = established()
     c.send(b"x")
