@@ -50,7 +50,8 @@ def typical(runs: Sequence[Run]) -> Run:
 
 def runs_needed(row: Row, recording: Recording) -> int:
     """Return how often Podwire runs a row."""
-    least = 3 if row.is_random else 1
+    # The goodput of requests is steady, but their retransmissions and latencies are not.
+    least = (10 if row.load else 3) if row.is_random else 1
     needed = math.ceil((spread(recording.runs) / STANDARD_ERROR) ** 2)
     return max(min(needed, MAX_RUNS, int(MAX_BYTES / row.size)), least)
 
