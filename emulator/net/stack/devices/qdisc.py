@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink
@@ -38,8 +38,11 @@ class TokenBucket(ImpairedLink):
         self._queued: deque[tuple[float, int]] = deque()
         self._queued_bytes = 0
 
-    def carry(self, packet: bytes, now: float, overhead: int = 0) -> list[tuple[float, bytes]]:
-        """See ``ImpairedLink``."""
+    @override
+    def carry(
+        self, packet: bytes, now: float, overhead: int = 0, *, is_urgent: bool = False
+    ) -> list[tuple[float, bytes]]:
+        """See ``ImpairedLink``; as in Linux, a qdisc lets no packet skip its queue."""
         while self._queued and self._queued[0][0] <= now:
             self._queued_bytes -= self._queued.popleft()[1]
         size = len(packet) + overhead
