@@ -195,7 +195,7 @@ async def test_a_target_is_planned_and_healed_by_its_name(
         ("client", "app=proxy", 0, r"'proxy' uses its node's network .*; name node-0 instead"),
         ("client", "service/kubernetes", 0, "has no selector"),
         ("client", "pod/client", 0, "on both sides"),
-        ("node-0", "node-1", 80, "only for links between pods"),
+        ("node-0", "node-1", 80, "needs pods on at least one side"),
         ("etcd", "controlplane", 0, "not emulated"),
         ("laptop", "node-0", 0, "start the laptop with"),
         (",", None, 0, "unknown name ','"),
