@@ -90,7 +90,8 @@ def test_both_groups_and_calicoctl_have_the_same_policy(
     for order, verb in enumerate(("apply", "apply --server-side --force-conflicts", "replace"), 2):
         done = write_policy(page, f"kubectl {verb}", name, f"selector: has(a), order: {order}")
         assert done[0] == 0, done
-    changes = "".join(f"{name}={order}," for order in range(1, 5))
+    # Like the real one, the first server-side apply also migrates the field managers, and repeats.
+    changes = "".join(f"{name}={order}," for order in (1, 2, 3, 3, 3, 4))
     assert f"\n{changes}" in page.run("sleep 0.1; kill $!; cat /tmp/seen")[1]
     assert "order: 4" in page.run("calicoctl get networkpolicy -o yaml")[1]
     original = f"networkpolicies.crd.projectcalico.org {stored}"
