@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WIDGETS = "/apis/x.example/v1/namespaces/default/widgets"
+WIDGET = {"apiVersion": "x.example/v1", "kind": "Widget"}
 
 
 def definition(plural: str, group: str, kind: str, **spec: Any) -> dict[str, Any]:
@@ -91,7 +92,7 @@ async def test_a_custom_resources_metadata_is_checked_as_any_others(
     api: Api, meta: dict[str, Any]
 ) -> None:
     assert (await api("POST", CRDS, definition("widgets", "x.example", "Widget")))[0] == 201
-    code, said = await api("POST", WIDGETS, {"metadata": {"name": "w", **meta}})
+    code, said = await api("POST", WIDGETS, {**WIDGET, "metadata": {"name": "w", **meta}})
     assert (code, said["reason"]) == (400, "BadRequest"), said
     assert "cannot unmarshal" in said["message"]
     assert (await api("GET", f"{WIDGETS}?labelSelector=a%3Db"))[0] == 200
@@ -100,11 +101,11 @@ async def test_a_custom_resources_metadata_is_checked_as_any_others(
 async def test_custom_resources_with_finalizers_keep_their_definition(api: Api) -> None:
     """The definition waits, terminating, until the last of its objects is gone."""
     await api("POST", CRDS, definition("widgets", "x.example", "Widget"))
-    await api("POST", WIDGETS, {"metadata": {"name": "w", "finalizers": ["x.example/y"]}})
+    await api("POST", WIDGETS, {**WIDGET, "metadata": {"name": "w", "finalizers": ["x.example/y"]}})
     await api("DELETE", f"{CRDS}/widgets.x.example")
     code, left = await api("GET", f"{WIDGETS}/w")
     assert (code, bool(left["metadata"].get("deletionTimestamp"))) == (200, True)
-    code, _ = await api("POST", WIDGETS, {"metadata": {"name": "other"}})
+    code, _ = await api("POST", WIDGETS, {**WIDGET, "metadata": {"name": "other"}})
     assert code in (403, 405)
     patch = {"metadata": {"finalizers": None}}
     code, _ = await api("PATCH", f"{WIDGETS}/w", patch, "application/merge-patch+json")
@@ -117,7 +118,9 @@ async def test_the_last_custom_resources_of_a_definition_can_go_together(api: Ap
     await api("POST", CRDS, definition("widgets", "x.example", "Widget"))
     names = [f"w{number}" for number in range(5)]
     for name in names:
-        await api("POST", WIDGETS, {"metadata": {"name": name, "finalizers": ["x.example/y"]}})
+        await api(
+            "POST", WIDGETS, {**WIDGET, "metadata": {"name": name, "finalizers": ["x.example/y"]}}
+        )
     await api("DELETE", f"{CRDS}/widgets.x.example")
     patch = {"metadata": {"finalizers": None}}
     media = "application/merge-patch+json"
@@ -135,7 +138,7 @@ async def test_a_printer_column_that_finds_no_list_shows_nothing(api: Api) -> No
     ]
     await api("POST", CRDS, made)
     for name, parts in (("a", 5), ("b", [{"type": "Big", "name": "x"}])):
-        await api("POST", WIDGETS, {"metadata": {"name": name}, "spec": {"parts": parts}})
+        await api("POST", WIDGETS, {**WIDGET, "metadata": {"name": name}, "spec": {"parts": parts}})
     code, table = await api("GET", WIDGETS, accept="application/json;as=Table;v=v1;g=meta.k8s.io")
     assert code == 200
     assert [row["cells"] for row in table["rows"]] == [["a", None], ["b", "x"]]

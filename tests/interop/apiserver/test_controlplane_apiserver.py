@@ -364,7 +364,9 @@ async def test_kinds_defined_later_are_collected_too(world: ControlPlaneSetup) -
             for of, owner in owners
         ]
         meta = {"name": name, "namespace": "default" if resource.namespaced else ""}
-        return await client.create(resource, {"metadata": meta | {"ownerReferences": references}})
+        obj = {"apiVersion": resource.api_version, "kind": resource.kind}
+        obj["metadata"] = meta | {"ownerReferences": references}
+        return await client.create(resource, obj)
 
     async def names(resource: Resource) -> list[str]:
         namespace = "default" if resource.namespaced else ""
@@ -399,7 +401,7 @@ async def test_kinds_defined_later_are_collected_too(world: ControlPlaneSetup) -
     assert await names(GADGETS) == ["of-plain"]
 
     await client.create(NAMESPACES, {"metadata": {"name": "n"}})
-    await client.create(WIDGETS, {"metadata": {"name": "w", "namespace": "n"}})
+    await client.create(WIDGETS, owner | {"metadata": {"name": "w", "namespace": "n"}})
     await client.delete(NAMESPACES, "", "n")
 
     async def emptied() -> bool:
