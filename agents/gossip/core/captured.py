@@ -66,7 +66,6 @@ def _describe(message: messages.Message) -> ProtocolMessage | None:
 def _describe_ping(ping: messages.Ping) -> ProtocolMessage:
     flags = {
         "link-test": ping.is_link_test,
-        "alarm": ping.is_alarm,
         "full-sized": ping.is_full_sized,
     }
     return _message(

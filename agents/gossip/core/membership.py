@@ -449,7 +449,7 @@ class Membership:
         if ack.seq < PROBE_SEQUENCES:
             self._prober.acked(ack.seq, now, ack.payload)
         elif self._router is not None:
-            self._router.acked(ack.seq, now)
+            self._router.acked(ack.seq, ip, now)
 
     def _take_changes(self, now: float, sender: int = 0) -> None:
         """Pass on the member table's changes, which a message from ``sender`` may have caused."""

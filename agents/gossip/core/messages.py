@@ -49,8 +49,8 @@ class Ping(NamedTuple):
     the ping is for one.  A link test is no probe, and its ack carries nothing.  With ``via``, the
     ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
     same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
-    ``digest`` summarizes the sender's link-state graph.  ``is_alarm`` asks the receiver to test all
-    of its links.  With ``via``, a ``requester`` is the sender, which hears nothing from ``node``.
+    ``digest`` summarizes the sender's link-state graph.  With ``via``, a ``requester`` is the
+    sender, which hears nothing from ``node``.
     A ping in a tunnel that ``is_full_sized`` has been padded, and asks for the same for its ack.
     """
 
@@ -64,7 +64,6 @@ class Ping(NamedTuple):
     via: int = 0
     family: int = 0
     digest: int = 0
-    is_alarm: bool = False
     is_full_sized: bool = False
 
 
@@ -151,7 +150,6 @@ _TYPES: Final[dict[int, Any]] = {
             address("Via")._replace(optional=True),
             number("Family", 8)._replace(optional=True),
             number("Digest", 32)._replace(optional=True),
-            truth("Alarm")._replace(optional=True),
             truth("Full")._replace(optional=True),
         ),
     ),

@@ -52,10 +52,6 @@ class LinkKnowledge:
         """True unless the link between two other members is reported as down."""
         return True
 
-    def next_busy_neighbor(self, now: float) -> MemberRecord | None:
-        """Return the neighbors that carry pod traffic in turn, so that their loss shows sooner."""
-        return None
-
     def probe_missed(self, member: MemberRecord, now: float) -> None:
         """Take note that a member has not answered a regular probe in time."""
 
@@ -160,16 +156,12 @@ class Selection:
         """Return the target of the next regular probe.
 
         memberlist walks through a shuffled list, so some members wait for many intervals.  Here
-        every second probe goes to the next member by name, which bounds that wait.  Every fourth
-        goes to a neighbor that carries pod traffic, if there is one.
+        every second probe goes to the next member by name, which bounds that wait.
         """
         self._probes += 1
-        if not self._settings.extensions:
-            return self._next_in_round(now)
-        if self._probes % 2:
+        if self._settings.extensions and self._probes % 2:
             return self._successor(now)
-        busy = None if self._probes % 4 else self.links.next_busy_neighbor(now)
-        return busy or self._next_in_round(now)
+        return self._next_in_round(now)
 
     def _next_in_round(self, now: float) -> MemberRecord | None:
         is_refilled = False

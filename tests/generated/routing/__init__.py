@@ -30,6 +30,8 @@ pure core, and ``--pods`` runs them on a cluster in virtual time.  ``limits.py``
   of the time: one that delivers, and has no avoidable link with 20 % loss.  In the theme ``load``,
   a transfer fills the queues, and ``impaired`` adds one-way loss and corruption.  The usual
   criteria apply again 60 s after their end.
+- In the theme ``narrow``, a flow at 70 % of its link's rate takes at most 1.2 times as long as
+  without link tests, at the 95th percentile (``disturbance``).
 - In half of the cases with ``--pods``, each flow also goes to the address of the target's node.
 - A healthy cluster sends at most 10 % more packets and bytes than version 0.3.0.
 - Every Meta and every datagram is within memberlist's size limits.

@@ -36,6 +36,7 @@ THEMES = {
     "black-holes": 8,
     "load": 6,
     "impaired": 6,
+    "narrow": 5,
 }
 # The largest drawn cluster of the themes that cost the most CPU time.
 MAX_DRAWN_NODES = {
@@ -45,6 +46,7 @@ MAX_DRAWN_NODES = {
     "black-holes": 12,
     "load": 8,
     "impaired": 8,
+    "narrow": 8,
 }
 FAMILY_WEIGHTS = dict.fromkeys(FAMILIES, 1) | {"mesh": 2, "random": 4}
 # A longer line or ring has paths that exceed a packet's TTL.
@@ -52,7 +54,7 @@ MAX_LINE = 60
 # All pairs of 30 nodes; larger clusters get a sample.
 MAX_FLOWS = 435
 # The criteria of these themes compare with version 0.3.0 or count hops.
-ONLY_BY_HOPS = ("healthy", "one-death", "uniform-loss", "failover")
+ONLY_BY_HOPS = ("healthy", "one-death", "uniform-loss", "failover", "narrow")
 # The share of the other themes' cases that route by latency.
 LATENCY_SHARE = 0.22
 LATENCY_SHARES = {"load": 0.75}
@@ -76,7 +78,7 @@ def case_of(seed: int, nodes: int = 0, family: str = "", theme: str = "", metric
         drawn_family = "ring"
     family = family or drawn_family
     nodes = nodes or min(drawn_nodes, MAX_DRAWN_NODES.get(theme, drawn_nodes))
-    if theme in ("healthy", "one-death"):
+    if theme in ("healthy", "one-death", "narrow"):
         family = "mesh"
     steps = _Generator(rng, nodes, theme).steps(family)
     uses_serf = theme == "healthy" or rng.random() < 0.5
@@ -118,7 +120,7 @@ class _Generator:
 
     def steps(self, family: str) -> tuple[Step, ...]:
         rng, graph = self._rng, self._graph
-        if self._theme == "healthy":
+        if self._theme in ("healthy", "narrow"):
             self._traffic = rng.choice(("all", "few"))
             return (Step(flows=self._first_flows() if rng.random() < 0.6 else ()),)
         shape = self._shape(family)

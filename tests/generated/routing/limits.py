@@ -55,6 +55,8 @@ ROUNDING_EACH_LINK_S = 0.002
 MIN_UNIFORM_DELIVERY = 0.98
 # A healthy cluster's control traffic, as a multiple of that of version 0.3.0.
 MAX_OVERHEAD = 1.1
+# The 95th percentile of a flow's latency on a narrow link, relative to that without link tests.
+MAX_SLOWDOWN = 1.2
 # To detect a death with loss, latency or a partition, where Lifeguard may get no confirmations.
 IMPAIRED_DETECTION_S = 90.0
 # A node without any neighbor has Lifeguard's worst health, and probes one member in this time.

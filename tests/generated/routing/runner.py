@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.settings import GossipSettings
 from podwire.agents.gossip.core.tags import parse_tags
-from tests.generated.routing import baseline, limits
+from tests.generated.routing import baseline, disturbance, limits
 from tests.generated.routing.aiming import aimed
 from tests.generated.routing.changes import Kind
 from tests.generated.routing.graph import Graph
@@ -35,7 +35,18 @@ def run_case(case: Case, *, is_traced: bool = False, **options: Any) -> Result:
     with result.recording():
         network = Network(Graph(case.nodes), case.seed, uses_serf=case.uses_serf, **options)
         _Run(network, result, is_traced).run()
+        if case.theme == "narrow":
+            _check_disturbance(result, **options)
     return result
+
+
+def _check_disturbance(result: Result, **options: Any) -> None:
+    case = result.case
+    slowdown = disturbance.slowdown(case.seed, case.nodes, **options)
+    result.samples["a fitting flow's latency / that without link tests"].append(slowdown)
+    if slowdown > limits.MAX_SLOWDOWN:
+        requests = disturbance.Requests.of(case.seed)
+        result.fail("disturbed", f"{slowdown:.2f} times the latency without link tests: {requests}")
 
 
 class _Run:

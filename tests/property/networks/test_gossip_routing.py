@@ -100,6 +100,8 @@ TRANSFER = (
     Change(Kind.RATE, links=TRIANGLE, value=256_000),
     Change(Kind.TRANSFER, links=((0, 2),), value=10),
 )
+# Its flow is one-way, over the narrowest link.
+NARROW_SEED = 14
 # A case, the criterion that it violates with a defect, and the function that plants the defect.
 DEFECTS = {
     "dead relay": (
@@ -131,6 +133,7 @@ DEFECTS = {
         "route-changes",
         mutants.forget_queues,
     ),
+    "narrow link": (case_of(NARROW_SEED, 4, theme="narrow"), "disturbed", mutants.hurry_size_tests),
 }
 
 

@@ -1,4 +1,4 @@
-"""A flow that fills the queue of a narrow link does not keep changing its own route."""
+"""A flow that fills the queue of a narrow link gets the wider path, and keeps it."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 
 PORT = 9
 READING_PAUSE_S = 0.5
+DEADLINE_S = 300
 
 
 def with_metric(metric: str, latency: str = "30ms") -> pytest.MarkDecorator:
@@ -27,11 +28,6 @@ def with_metric(metric: str, latency: str = "30ms") -> pytest.MarkDecorator:
         "topology": {"shape": "mesh", "latency": latency},
     }
     return pytest.mark.podwire(time="virtual", nodes=3, file=file, dns=False)
-
-
-async def server_address(cluster: Cluster) -> str:
-    await start_ends(cluster, "node-2")
-    return (await cluster.wait("pod/web"))["status"]["podIP"]
 
 
 async def next_hops(cluster: Cluster, address: str, seconds: float) -> list[str]:
@@ -45,20 +41,22 @@ async def next_hops(cluster: Cluster, address: str, seconds: float) -> list[str]
     return hops
 
 
-@contextlib.asynccontextmanager
-async def transfer(cluster: Cluster, address: str) -> AsyncIterator[None]:
-    async def discard(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
-            while await reader.read(65536):
-                pass
+async def transfer_kbit(cluster: Cluster, address: str, size: int) -> float:
+    """Send a number of bytes over TCP, and return the goodput."""
+    loop = asyncio.get_running_loop()
+    arrived_at = loop.create_future()
 
-    with contextlib.closing(await cluster.network("web").start_server(discard, address, PORT)):
+    async def receive(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer):
+            await reader.readexactly(size)
+            arrived_at.set_result(loop.time())
+
+    with contextlib.closing(await cluster.network("web").start_server(receive, address, PORT)):
         _, writer = await cluster.network("client").open_connection(address, PORT)
-        writer.write(bytes(3_000_000))
-        try:
-            yield
-        finally:
-            writer.transport.abort()
+        with contextlib.closing(writer):
+            began = loop.time()
+            writer.write(bytes(size))
+            return 8 * size / 1000 / (await asyncio.wait_for(arrived_at, DEADLINE_S) - began)
 
 
 @contextlib.asynccontextmanager
@@ -79,52 +77,46 @@ async def datagrams(cluster: Cluster, address: str, each_s: int) -> AsyncIterato
             sending.cancel()
 
 
-@with_metric("latency")
-async def test_a_transfer_keeps_its_route(podwire_cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    ("direct", "detour"),
+    [
+        pytest.param(100, 600, marks=with_metric("latency", "20ms"), id="wide detour"),
+        pytest.param(100, 600, marks=with_metric("latency", "0ms"), id="no delay"),
+        pytest.param(600, 100, marks=with_metric("latency", "20ms"), id="wide link"),
+    ],
+)
+async def test_a_transfer_takes_the_wider_path(
+    podwire_cluster: Cluster, direct: int, detour: int
+) -> None:
     cluster = podwire_cluster
-    address = await server_address(cluster)
-    async with cluster.impair("node-0", "node-1,node-2", rate="500kbit"):
-        direct = (await next_hops(cluster, address, 5))[-1]
-        async with transfer(cluster, address):
-            await next_hops(cluster, address, 10)
-            assert await next_hops(cluster, address, 20) == [direct]
-
-
-@with_metric("latency", latency="0ms")
-async def test_a_transfer_does_not_settle_on_a_much_longer_queue(podwire_cluster: Cluster) -> None:
-    cluster = podwire_cluster
-    address = await server_address(cluster)
+    address = await start_ends(cluster, "node-2")
     async with (
-        cluster.impair("node-0", "node-2", rate="100kbit"),
-        cluster.impair("node-0", "node-1", rate="600kbit", delay="10ms"),
+        cluster.impair("node-0", "node-2", rate=f"{direct}kbit"),
+        cluster.impair("node-0", "node-1", rate=f"{detour}kbit"),
     ):
-        await next_hops(cluster, address, 5)
-        async with transfer(cluster, address):
-            await next_hops(cluster, address, 10)
-            assert await next_hops(cluster, address, 15) == ["node-1"]
+        await next_hops(cluster, address, 10)
+        assert await transfer_kbit(cluster, address, 2_000_000) > 0.75 * 600
+
+
+@pytest.mark.parametrize("rate_kbit", [32, 128])
+@pytest.mark.podwire(time="virtual", nodes=2, network="gossip", dns=False)
+async def test_a_queue_of_half_a_minute_is_no_failure(
+    podwire_cluster: Cluster, rate_kbit: int
+) -> None:
+    cluster = podwire_cluster
+    address = await start_ends(cluster, "node-1")
+    async with cluster.impair("node-0", "node-1", rate=f"{rate_kbit}kbit"):
+        size = 60 * rate_kbit * 1000 // 8
+        assert await transfer_kbit(cluster, address, size) > 0.8 * rate_kbit
 
 
 @with_metric("latency")
 async def test_a_flow_stays_on_its_detour_until_it_ends(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    address = await server_address(cluster)
+    address = await start_ends(cluster, "node-2")
     async with cluster.impair("node-0", "node-2", rate="128kbit"):
         direct = (await next_hops(cluster, address, 5))[-1]
         async with datagrams(cluster, address, 20):
             await next_hops(cluster, address, 10)
             [detour] = await next_hops(cluster, address, 20)
-        assert await next_hops(cluster, address, 20) == [detour, direct]
-
-
-@with_metric("hops")
-async def test_a_flow_does_not_return_to_a_queue_that_overflowed(podwire_cluster: Cluster) -> None:
-    cluster = podwire_cluster
-    address = await server_address(cluster)
-    async with cluster.impair("node-0", "node-2", rate="64kbit"):
-        direct = (await next_hops(cluster, address, 5))[-1]
-        async with datagrams(cluster, address, 14):
-            # The first, sudden delay looks like a cut for a moment.
-            await next_hops(cluster, address, 5)
-            hops = await next_hops(cluster, address, 75)
-        assert hops[0] == direct
-        assert len(hops) == 2
+        assert await next_hops(cluster, address, 30) == [detour, direct]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import heapq
 import math
-import random
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -68,9 +67,7 @@ class Neighborhood:
         self.graph = graph_of(size, *records)
         self.policy = LinkPolicy.of(LAN)
         self.pinger = Pinger(self._send)
-        self.links = LinkMonitor(
-            self.graph, self.pinger, self.policy, self, rng=random.Random(0), retest_interval_s=1.0
-        )
+        self.links = LinkMonitor(self.graph, self.pinger, self.policy, self, retest_interval_s=1.0)
         self.tunnels = TunnelMonitor(
             self.graph,
             self.pinger,

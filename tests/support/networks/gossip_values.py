@@ -148,7 +148,6 @@ class KnownLinks(LinkKnowledge):
         self.probed_by_others: set[int] = set()
         self.useless_helpers: set[int] = set()
         self.has_loss = False
-        self.busy: MemberRecord | None = None
         self.hints: list[tuple[str, int]] = []
 
     def is_down(self, member: MemberRecord) -> bool:
@@ -168,9 +167,6 @@ class KnownLinks(LinkKnowledge):
 
     def may_reach(self, helper: MemberRecord, target: MemberRecord) -> bool:
         return helper.ip not in self.useless_helpers
-
-    def next_busy_neighbor(self, now: float) -> MemberRecord | None:
-        return self.busy
 
     def probe_missed(self, member: MemberRecord, now: float) -> None:
         self.hints.append(("missed", member.ip))

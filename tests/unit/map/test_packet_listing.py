@@ -158,7 +158,6 @@ END_OF_RIB = b"\xff" * 16 + b"\x00\x17\x02" + bytes(4)
     ("captured", "is_routine", "marks"),
     [
         (gossip(Ping(5, "b", is_link_test=True)), True, ["link-test"]),
-        (gossip(Ping(5, "b", is_alarm=True)), False, ["alarm"]),
         (gossip(Suspect(7, "a", "c")), False, []),
         (sent(port=179, payload=KEEPALIVE), True, []),
         (sent(port=179, payload=KEEPALIVE + END_OF_RIB), False, ["+ UPDATE"]),

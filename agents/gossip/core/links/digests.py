@@ -6,6 +6,8 @@ full state.  As in the Trickle algorithm (RFC 6206), digests become rarer while 
 
 Nodes that disagree on who is reachable build different trees.  So each digest also goes to one more
 neighbor: one whose link has just recovered or whose digest differed, or else a random one.
+If that neighbor counts as failed, a partition has ended, and the state is exchanged without a
+digest.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ class Digests:
         self._changed_at = now
         self._unsent_since = min(self._unsent_since, now)
         self._unchecked_since = min(self._unchecked_since, now)
-        if self._graph.is_full_mesh:
+        if self._graph.is_full_mesh and not self._in_doubt:
             self.send_at = self._unsent_since = math.inf
         else:
             self.send_at = min(now + self._interval_s, self._unsent_since + self._longest_wait_s)
@@ -75,13 +77,14 @@ class Digests:
         self._digest = self._digest or self._graph.digest()
         return self._digest
 
-    def compare_with(self, neighbor: int) -> None:
+    def compare_with(self, neighbor: int, now: float) -> None:
         """Compare digests with a neighbor that may have missed updates."""
         if neighbor not in self._in_doubt:
             self._in_doubt.append(neighbor)
+        self.send_at = min(self.send_at, now + self._quiet_s)
 
     def take_targets(self, neighbors: set[int], now: float) -> set[int]:
-        """Return those of the neighbors that get the digest that is due."""
+        """Return the neighbors that get the digest that is due, and the failed nodes in doubt."""
         self._interval_s = min(MAX_DIGEST_INTERVAL_S, 2 * self._interval_s)
         graph = self._graph
         self.send_at = math.inf if graph.is_full_mesh else now + self._interval_s
@@ -91,7 +94,7 @@ class Digests:
         if neighbors and not self._in_doubt:
             targets.add(self._rng.choice(sorted(neighbors)))
         self._in_doubt.clear()
-        return targets & neighbors
+        return targets & (neighbors | graph.failed.keys())
 
     def needs_repair(self, sender: int, digest: int, now: float) -> bool:
         """True if this node should exchange its state with the sender of a digest.
@@ -105,8 +108,7 @@ class Digests:
         if digest == self.own:
             return False
         if is_settling or now < self._repaired_at + REPAIR_PAUSE_S:
-            self.compare_with(sender)
-            self.send_at = min(self.send_at, now + self._longest_wait_s)
+            self.compare_with(sender, now)
             return False
         self._repaired_at = now
         return True

@@ -2,6 +2,10 @@
 
 The lost pings between two acks are one *gap*, however many they are.  A long gap after a series of
 acks is an outage, unless the link is lossy.  Any other gap is random loss.
+
+A flow that fills a queue raises the link's cost and leaves, whereupon the queue drains and would
+attract it again.  A changed delay is a single step, whereas a queue keeps growing or returns.  So a
+second rise in quick succession starts a *hold*, in which the cost does not fall.
 """
 
 from __future__ import annotations
@@ -36,6 +40,11 @@ JITTER_MARGIN: Final = 4
 # The cost ignores changes of the latency below this time, and below this share.
 LATENCY_STEP_MS: Final = 1.5
 LATENCY_STEP: Final = 0.1
+# A rise within this time of the last one, or of a hold's end, starts a hold of this length.
+SUCCESSION_S: Final = 10.0
+HOLD_S: Final = 40.0
+# A held cost rises to this multiple of the latency, or growing queues would keep trading places.
+OVERSHOOT: Final = 2
 # A round trip of this many timeouts takes a large share of the time to refute a suspicion.
 SLOW_TIMEOUTS: Final = 1.5
 
@@ -71,13 +80,13 @@ class Estimator:
         self.lost_at = -math.inf
         # The link is watched for short outages during the probation that ends at this time.
         self.probation_until = -math.inf
-        self._penalty_until = self._doubted_at = -math.inf
+        self._penalty_until = self._doubted_at = self._held_until = -math.inf
         self._round_trips_ms: list[float] = []
         self._policy = policy
 
     # -- round trip --------------------------------------------------------------------------------
 
-    def add_round_trip(self, seconds: float, peak_s: float) -> None:
+    def add_round_trip(self, seconds: float, peak_s: float, now: float) -> None:
         """Take the round trip of an ack, and the longest recent one."""
         if self._policy.is_host_busy:
             return
@@ -87,8 +96,17 @@ class Estimator:
         if evidence_ms := self._evidence_of_change():
             latency_ms = _median(evidence_ms)
             self.latency_ms = round(latency_ms) if latency_ms > LATENCY_STEP_MS else 0
-            if self._policy.measures_latency:
-                self.cost = self.cost._replace(round_trip_ms=self.latency_ms)
+        if self._policy.measures_latency:
+            self.cost = self.cost._replace(round_trip_ms=self._damped_latency_ms(now))
+
+    def _damped_latency_ms(self, now: float) -> int:
+        """Return the round trip to advertise, and start a hold if it has risen again."""
+        cost_ms = self.cost.round_trip_ms
+        if self.latency_ms <= cost_ms or len(self._round_trips_ms) <= ROUND_TRIPS:
+            return cost_ms if now < self._held_until else self.latency_ms
+        is_repeated = now < self._held_until + SUCCESSION_S
+        self._held_until = now + HOLD_S if is_repeated else now
+        return self.latency_ms * (OVERSHOOT if is_repeated else 1)
 
     def _evidence_of_change(self) -> list[float]:
         """Return the round trips that prove the cost wrong, if there are any.
@@ -101,8 +119,7 @@ class Estimator:
             return []
         jitter_ms = _median([abs(one - other) for one, other in itertools.pairwise(kept)])
         # The spread covers a queue, and jitter that has only just begun.
-        spread_ms = max(recent) - min(recent)
-        if self._distance_ms(recent) > max(JITTER_MARGIN * jitter_ms, spread_ms):
+        if self._distance_ms(recent) > max(JITTER_MARGIN * jitter_ms, 1000 * self.spread_s):
             return recent
         if len(kept) == MAX_ROUND_TRIPS and self._distance_ms(kept) > self._step_ms:
             return kept
@@ -114,19 +131,15 @@ class Estimator:
         return max(min(round_trips_ms) - known_ms, known_ms - max(round_trips_ms))
 
     @property
-    def has_latency(self) -> bool:
-        """True if there have been enough round trips to measure the latency."""
-        return len(self._round_trips_ms) >= ROUND_TRIPS
-
-    @property
-    def last_round_trip_ms(self) -> float:
-        """The round trip of the latest ack, of which there must be one."""
-        return self._round_trips_ms[-1]
+    def spread_s(self) -> float:
+        """How much the last round trips differ, as they do behind other packets in a queue."""
+        recent_ms = self._round_trips_ms[-ROUND_TRIPS:] or [0.0]
+        return (max(recent_ms) - min(recent_ms)) / 1000
 
     @property
     def is_latency_uncertain(self) -> bool:
         """True if there are too few round trips, or the last one contradicts the cost."""
-        return not self.has_latency or self._differs(self.last_round_trip_ms)
+        return len(self._round_trips_ms) < ROUND_TRIPS or self._differs(self._round_trips_ms[-1])
 
     @property
     def _step_ms(self) -> float:

@@ -6,8 +6,9 @@ silent raises no new suspicion until it has recomputed its paths.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from podwire.agents.gossip.core.links.states import State
 from podwire.agents.gossip.core.selection import LinkKnowledge
 
 if TYPE_CHECKING:
@@ -16,11 +17,6 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.members import MemberTable
     from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
-
-# A neighbor counts as carrying traffic for this long after the last packet.
-BUSY_S: Final = 5.0
-# A neighbor that has returned fewer packets than it was sent is preferred for this long.
-UNBALANCED_S: Final = 20.0
 
 
 class RoutingKnowledge(LinkKnowledge):
@@ -33,17 +29,6 @@ class RoutingKnowledge(LinkKnowledge):
         self._settings = settings
         self._graph = graph
         self._links = links
-        # Until when each neighbor gets extra probes, in round-robin order.
-        self._busy: dict[int, float] = {}
-        self._unbalanced: dict[int, float] = {}
-
-    def neighbor_is_busy(self, address: int, now: float) -> None:
-        """Take note that a neighbor has been sent pod packets."""
-        self._busy[address] = now + BUSY_S
-
-    def neighbor_is_unbalanced(self, address: int, now: float) -> None:
-        """Take note that a neighbor has returned fewer pod packets than it was sent."""
-        self._unbalanced[address] = now + UNBALANCED_S
 
     def is_down(self, member: MemberRecord) -> bool:
         return member.ip in self._links.down and member.ip in self._graph.nodes
@@ -63,7 +48,7 @@ class RoutingKnowledge(LinkKnowledge):
         graph = self._graph
         if not self.is_down(member) or member.ip not in graph.next_hops:
             return False
-        if self._links.may_have_died(member.ip):
+        if self._links.states[member.ip] is State.URGENT:
             return False
         suspects = graph.suspected and graph.suspected.intersection(graph.relays_to(member.ip))
         return not any(self._is_overdue(graph.nodes[relay].name, now) for relay in suspects)
@@ -71,7 +56,7 @@ class RoutingKnowledge(LinkKnowledge):
     def _is_overdue(self, suspect: str, now: float) -> bool:
         """True if a suspect has had time to refute, and only lacks confirmations to be failed."""
         suspicion = self._table.suspicion(suspect)
-        if suspicion is None or self._table.is_distant(suspect):
+        if suspicion is None or self._table.expects_late_refutations:
             return False
         shortest_s = self._settings.suspicion_s(len(self._graph.nodes), expected=0, confirmations=0)
         return now - suspicion.since > shortest_s
@@ -86,21 +71,6 @@ class RoutingKnowledge(LinkKnowledge):
         nodes = self._graph.nodes
         are_nodes = helper.ip in nodes and target.ip in nodes
         return not are_nodes or self._graph.are_linked(helper.ip, target.ip)
-
-    def next_busy_neighbor(self, now: float) -> MemberRecord | None:
-        return self._next_round_robin(self._unbalanced, now) or self._next_round_robin(
-            self._busy, now
-        )
-
-    def _next_round_robin(self, queue: dict[int, float], now: float) -> MemberRecord | None:
-        """Return the first neighbor that has not expired, and move it to the end."""
-        while queue:
-            address = next(iter(queue))
-            expires_at = queue.pop(address)
-            if self._is_neighbor(address) and now < expires_at:
-                queue[address] = expires_at
-                return self._graph.nodes[address]
-        return None
 
     def probe_missed(self, member: MemberRecord, now: float) -> None:
         if not self._is_neighbor(member.ip):

@@ -3,6 +3,11 @@
 A link is pinged only on request.  Unanswered pings are repeated, and if none is answered within the
 timeout, the link is down.  It is up again after several answers in a row.  Known latency and known
 loss both extend the timeout.
+
+Pod packets are evidence too.  While they arrive, the link is not down, because the pings may be
+waiting in a queue that those packets have filled.  If a steady stream of them stops, the timeout is
+*hurried*: TCP doubles its wait with each retransmission, so the detour has to be ready for the
+second.
 """
 
 from __future__ import annotations
@@ -12,7 +17,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.links.estimator import OUTAGE_GAP, STEADY_STREAK, Estimator
-from podwire.agents.gossip.core.links.round_trip import RoundTrip
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.policy import LinkPolicy
@@ -28,6 +32,11 @@ LONG_SILENCE: Final = 8
 MAX_PENDING: Final = 100
 # An ack counts until this long after its ping, which is also memberlist's TCP timeout.
 MAX_ROUND_TRIP_S: Final = 10.0
+# The share of the longest recent round trip that is remembered after a shorter one.
+ROUND_TRIP_MEMORY: Final = 0.95
+# The share of the timeout that remains if a silence begins this soon after a steady stream's end.
+HURRIED_SHARE: Final = 0.4
+HURRIED_WITHIN_S: Final = 0.3
 
 
 class Route(NamedTuple):
@@ -61,7 +70,8 @@ class Link:
         self.tolerance = tolerance
         self.is_up = True
         self.estimate = Estimator(policy)
-        self.round_trip = RoundTrip(policy.quick_s)
+        # The longest round trip since the last negligible one, which slowly fades.
+        self.round_trip_s = 0.0
         self.pinged_at = self.answered_at = self.down_at = -math.inf
         # When a ping or an ack last arrived over the link, and the first notice after that.
         self.heard_at = self.notified_at = -math.inf
@@ -69,12 +79,14 @@ class Link:
         self.notice_seq = 0
         # When pods last sent packets over the link, and when their responses last stopped.
         self.used_at = self.interrupted_at = -math.inf
+        # When pod packets last arrived, and when they last did so as part of a steady stream.
+        self._carried_at = self._steady_at = -math.inf
+        # True if the last verdict was false: the first ping of that silence has had its ack.
+        self.was_only_late = False
         # The time of the first ping since the last answer.
         self.silent_since: float | None = None
         # The time for which the pinger has scheduled this link.
         self.scheduled_at = math.inf
-        # Sweeps test many links, and retry half as often.
-        self.is_sparing = False
         self.is_watched = False
         self._policy = policy
         # The pings that have not been counted yet, oldest first.
@@ -89,20 +101,28 @@ class Link:
 
     # -- requests ----------------------------------------------------------------------------------
 
-    def check(self, now: float, *, sparingly: bool = False) -> None:
+    def check(self, now: float) -> None:
         """Ping until there is an answer or the link is down; a link that is down gets one ping."""
         self._is_checking = True
         is_retrying = self.silent_since is not None and not self._is_down_and_silent
         if self._requested_at is None and not is_retrying:
             self._requested_at = now
-            self.is_sparing = sparingly
 
     def sample(self, now: float) -> bool:
         """Request a ping for the estimator; return False if retries are providing enough."""
         if self._retries or (self._has_open_gap and not self.is_watched):
             return False
-        self._requested_at, self.is_sparing = now, False
+        self._requested_at = now
         return True
+
+    def note_pod_packets(self, now: float, *, is_steady: bool) -> None:
+        """Take note that pod packets have arrived over the link."""
+        self._carried_at = now
+        if is_steady:
+            self._steady_at = now
+        if self.silent_since is not None and now - self.silent_since > self._policy.timeout_s:
+            # The ack of a ping in a long queue would come too late to move the flow.
+            self.estimate.add_round_trip(now - self.silent_since, now - self.silent_since, now)
 
     def take_down(self, now: float) -> None:
         """Mark the link as down."""
@@ -133,11 +153,16 @@ class Link:
         # Pod packets have gone unanswered before a tunnel is tested.
         is_tunnel = self.route.via == self.route.target
         wait_s = self._policy.shortest_pause_s if is_tunnel else self._policy.retry_s
-        return self.silent_since + self.round_trip.seconds + wait_s * self._policy.patience
+        return self.silent_since + self.round_trip_s + wait_s * self._policy.patience
 
     def has_timed_out(self, now: float) -> bool:
         """Return whether the current silence would take down a link without known loss."""
         return self.silent_since is not None and now >= self.silent_since + self._timeout_s
+
+    def is_hurried(self, silent_since: float) -> bool:
+        """True if a silence has interrupted a steady stream, and nothing explains it."""
+        is_explained = self.estimate.loss or self._policy.is_host_busy
+        return silent_since < self._steady_at + HURRIED_WITHIN_S and not is_explained
 
     @property
     def shows_loss(self) -> bool:
@@ -149,7 +174,7 @@ class Link:
         """How many retry intervals the repeated pings of a link that is up have covered."""
         if self.silent_since is None or not self.is_up or not self._retries:
             return 0
-        return round((self.pinged_at - self.silent_since - self.round_trip.seconds) / self._retry_s)
+        return round((self.pinged_at - self.silent_since - self.round_trip_s) / self._retry_s)
 
     @property
     def counted_until(self) -> float:
@@ -158,14 +183,13 @@ class Link:
 
     @property
     def _timeout_s(self) -> float:
-        policy = self._policy
-        return policy.timeout_s * policy.patience + 2 * self.round_trip.allowance_s
+        is_hurried = self.silent_since is not None and self.is_hurried(self.silent_since)
+        timeout_s = self._policy.timeout_s * (HURRIED_SHARE if is_hurried else 1)
+        return timeout_s * self._policy.patience + 2 * self.round_trip_s
 
     @property
     def _retry_s(self) -> float:
-        is_sparing = self.is_sparing and not self.estimate.longest_gap_s
-        retry_s = self._policy.retry_s * self._policy.patience * (2 if is_sparing else 1)
-        return max(retry_s, self.round_trip.seconds / 8)
+        return max(self._policy.retry_s * self._policy.patience, self.round_trip_s / 8)
 
     @property
     def _silence_limit_s(self) -> float:
@@ -200,10 +224,10 @@ class Link:
     def _retry_at(self, silent_since: float) -> float:
         if not self.is_up:
             return self.pinged_at + self._retry_s
-        expected_at = silent_since + self.round_trip.seconds
+        expected_at = silent_since + self.round_trip_s
         if self.is_watched and self.estimate.streak >= STEADY_STREAK and self._retries < OUTAGE_GAP:
             return max(expected_at + self._policy.shortest_pause_s, self.pinged_at + VOLLEY_PAUSE_S)
-        if self._retries or self.is_sparing:
+        if self._retries:
             return max(self.pinged_at, expected_at) + self._retry_s
         return self.overdue_at
 
@@ -213,7 +237,9 @@ class Link:
             return math.inf
         if self._has_open_gap:
             return self._pings[self._gap_length() - 1].at + self._timeout_s
-        return math.inf if self.silent_since is None else self.silent_since + self._silence_limit_s
+        if self.silent_since is None:
+            return math.inf
+        return max(self.silent_since, self._carried_at) + self._silence_limit_s
 
     def _gap_length(self) -> int:
         return next(index for index, ping in enumerate(self._pings) if ping.is_answered)
@@ -246,27 +272,29 @@ class Link:
 
     def answered(self, ping: SentPing, now: float) -> None:
         """Record the answer to a ping, however late it is."""
-        if self.round_trip.add(ping.at, now):
+        sample_s, quick_s = now - ping.at, self._policy.quick_s
+        if self.round_trip_s < quick_s <= sample_s:
+            # The ping may have waited for ARP or for a busy peer, which the next one shows.
             self._requested_at = now
-        self.estimate.add_round_trip(now - ping.at, self.round_trip.seconds)
+        remembered_s = 0.0 if sample_s < quick_s else ROUND_TRIP_MEMORY * self.round_trip_s
+        self.round_trip_s = max(sample_s, remembered_s)
+        self.estimate.add_round_trip(sample_s, self.round_trip_s, now)
         self.answered_at = self.heard_at = now
         self._is_checking, self._retries = False, 0
         ping.is_answered = True
         self._answered_until = max(self._answered_until, ping.at)
         if self._is_down_and_silent:
-            if ping.at == self.silent_since:
-                self.round_trip.note_false_alarm(now - ping.at, now)
-            self._answers_needed = self._answers_to_recover(ping, now)
+            self.was_only_late = ping.at == self.silent_since and ping.at < self.down_at
+            self._answers_needed = self._answers_to_recover(ping)
             # The pings that were sent while the link was down say nothing about its loss.
             self._pings = [ping, *(each for each in self._pings if each.at > ping.at)]
         unanswered = (each.at for each in self._pings if each.at > self._answered_until)
         self.silent_since = next(unanswered, None)
         self._count_results(now)
 
-    def _answers_to_recover(self, ping: SentPing, now: float) -> int:
+    def _answers_to_recover(self, ping: SentPing) -> int:
         """Return the answers in a row that a link needs whose silence ends with this ping."""
-        if ping.at == self.silent_since and now - ping.at > self._policy.timeout_s:
-            # Nothing was lost: the link is slow.
+        if self.was_only_late:
             return 1
         silence_s = ping.at - (self.silent_since or 0.0)
         if silence_s > LONG_SILENCE * self._policy.timeout_s:

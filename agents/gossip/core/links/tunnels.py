@@ -169,7 +169,7 @@ class TunnelMonitor:
 
     def _start(self, route: Route, tolerance: float, now: float) -> None:
         test = self._tests[route] = Link(route, self._policy, tolerance)
-        test.round_trip.seconds = self._links.round_trip_s(route.via)
+        test.round_trip_s = self._links.round_trip_s(route.via)
         self._pinger.add(test, self._observe)
         test.check(now)
         self._pinger.schedule(test)

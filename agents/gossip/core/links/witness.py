@@ -8,6 +8,9 @@ from the first notice on.  If it has heard nothing either by the second, the lin
 - Of a round trip that the timeout tolerates, one direction takes at most half.  So no such delay
   explains it either, whereas one end alone could not distinguish a delay from a cut.
 
+If the link is *hurried*, the wait is short enough for TCP's first retransmission.  A sudden delay
+can then cause a false verdict, whose detour through the witness loses no packet.
+
 A witness's own link may have broken at the same time, so several carry a copy of each notice.  The
 copies have the same sequence number, so that a late one is not mistaken for the repetition.
 """
@@ -29,7 +32,8 @@ if TYPE_CHECKING:
 
 # The wait between two notices, in retries.  The peer accepts a little less, to allow for jitter.
 WAIT_RETRIES: Final = 2.9
-ACCEPTED_RETRIES: Final = 2.5
+HURRIED_WAIT_RETRIES: Final = 0.6
+ACCEPTED_RETRIES: Final = 0.45
 # Enough for one more cut.  Each witness also costs messages while a healthy flow is one-way.
 MAX_WITNESSES: Final = 2
 
@@ -67,7 +71,9 @@ class Witnesses:
             return
         peer = link.route.target
         if routes := [Route(peer, node, family) for node in self.of_link_to(peer)]:
-            self._notices[link] = _Notice(routes, now, now + self._wait_s(link, WAIT_RETRIES))
+            retries = HURRIED_WAIT_RETRIES if link.is_hurried(now) else WAIT_RETRIES
+            wait_s = self._wait_s(link, retries)
+            self._notices[link] = _Notice(routes, now, now + wait_s)
             self._send(routes)
 
     def take_notice(self, link: Link, seq: int, now: float) -> bool:
@@ -78,7 +84,7 @@ class Witnesses:
         return has_waited and seq > link.notice_seq and not link.shows_loss
 
     def _wait_s(self, link: Link, retries: float) -> float:
-        return retries * self._policy.retry_s * self._policy.patience + link.round_trip.allowance_s
+        return retries * self._policy.retry_s * self._policy.patience + link.round_trip_s
 
     def get_timer(self) -> float:
         """Return when ``handle_timer`` has something to do."""

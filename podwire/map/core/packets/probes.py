@@ -52,4 +52,4 @@ def is_routine(layers: Sequence[Layer]) -> bool:
 
 
 def _is_probe(message: ProtocolMessage) -> bool:
-    return field_text(message.kind).lower() in _PROBE_KINDS and "alarm" not in flags_of(message)
+    return field_text(message.kind).lower() in _PROBE_KINDS

@@ -158,11 +158,10 @@ def test_a_suspect_is_declared_dead_at_its_deadline() -> None:
     assert members.outputs() == ([event], [Dead(3, "n2", "n1")])
 
 
-def test_a_distant_suspect_gets_ten_more_seconds() -> None:
-    table = Members(record(2, SUSPECT), record(3, SUSPECT)).table
-    table.distant = {"n2"}
-    assert (table.deadline("n2"), table.deadline("n3"), table.get_timer()) == (14, 4, 4)
-    table.are_all_distant = True
+def test_suspects_get_ten_more_seconds_while_refutations_are_late() -> None:
+    table = Members(record(2, SUSPECT)).table
+    assert table.get_timer() == 4
+    table.expects_late_refutations = True
     assert table.get_timer() == 14
 
 

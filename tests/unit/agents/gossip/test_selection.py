@@ -109,12 +109,6 @@ def test_every_second_probe_goes_to_the_next_live_member_by_name() -> None:
     assert probed(selection, 6)[::2] == [2, 2, 2]
 
 
-def test_every_fourth_probe_goes_to_a_busy_neighbor() -> None:
-    selection = selection_of(Members(record(2)))
-    selection.links.busy = record(9)
-    assert probed(selection, 8) == [2, 2, 2, 9, 2, 2, 2, 9]
-
-
 def test_a_new_round_of_probes_forgets_members_that_died_a_day_ago() -> None:
     members = Members(record(2, DEAD))
     assert selection_of(members, PLAIN).next_to_probe(25 * 3600.0) is None

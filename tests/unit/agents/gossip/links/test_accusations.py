@@ -21,6 +21,7 @@ from tests.support.networks.gossip_values import (
     just_before,
     node,
     record,
+    report,
 )
 
 
@@ -90,10 +91,12 @@ def test_a_suspect_is_avoided_as_a_relay_after_200_ms() -> None:
     assert avoided == [(set(), 0.2), ({2}, 0.25), ({2, 3}, math.inf)]
 
 
-def test_nodes_behind_slow_links_are_distant() -> None:
-    view = View(3, node(3, slow=[1, 2]))
-    view.accusations.paths_changed()
-    assert view.table.distant == {"n3"}
+@pytest.mark.parametrize(("lossy", "avoided"), [([], {3}), ([3], set())])
+def test_a_node_may_have_died_if_its_clean_link_is_reported_as_down(lossy, avoided) -> None:
+    view = View(4, node(2, down=[3]))
+    view.accusations.links_reported(2, report(lossy=lossy), 0.0)
+    assert view.accusations.avoided_relays(2.5) == (avoided, 2.6)
+    assert view.accusations.avoided_relays(2.6) == (set(), math.inf)
 
 
 def test_suspected_neighbors_are_pinged_after_an_interval_and_then_twice_in_each() -> None:
@@ -139,7 +142,7 @@ def test_a_node_with_a_detour_is_left_to_others_until_its_suspected_relay_is_ove
         return [number for number in range(2, 6) if is_left(node(number), now)]
 
     assert (left_to_others(4.0), left_to_others(4.01)) == ([3], [])
-    view.table.distant = {"n2"}
+    view.table.expects_late_refutations = True
     assert left_to_others(4.01) == [3]
     view.links.down.clear()
     assert left_to_others(0.0) == []
@@ -149,17 +152,6 @@ def test_a_helper_is_useless_only_if_its_link_to_the_target_is_reported_as_down(
     may_reach = View(4, node(2, down=[3, 9])).knowledge.may_reach
     pairs = [(2, 3), (2, 4), (2, 9), (9, 2)]
     assert [may_reach(*map(record, pair)) for pair in pairs] == [False, True, True, True]
-
-
-def test_unbalanced_neighbors_are_preferred_for_twenty_seconds_and_busy_ones_for_five() -> None:
-    view = View(6)
-    knowledge = view.knowledge
-    view.links.down.add(4)
-    for number in (2, 4, 9, 3):
-        knowledge.neighbor_is_busy(number, 20.0)
-    knowledge.neighbor_is_unbalanced(5, 1.0)
-    chosen = [knowledge.next_busy_neighbor(now) for now in (20, 20.9, 21, 22, 23, 24.9, 25)]
-    assert chosen == [*map(node, (5, 5, 2, 3, 2, 3)), None]
 
 
 def test_a_missed_probe_measures_a_clean_link_and_only_checks_an_unreliable_one() -> None:

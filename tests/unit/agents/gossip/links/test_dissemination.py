@@ -1,4 +1,4 @@
-"""How updates reach every node: flooding, digests, and the merges after a partition."""
+"""How updates reach every node: flooding and digests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import pytest
 
 from podwire.agents.gossip.core.links.digests import Digests
 from podwire.agents.gossip.core.links.flooding import Flooding
-from podwire.agents.gossip.core.links.merges import Merges
 from podwire.agents.gossip.core.links.policy import LinkPolicy
 from tests.support.networks.gossip_links import Neighborhood, graph_of
 from tests.support.networks.gossip_values import DEAD, LEFT, node
@@ -74,22 +73,14 @@ def test_flooding_replaces_gossip_only_if_it_reaches_every_member() -> None:
     assert not suffices(broken, agent)
 
 
-def test_updates_are_held_until_a_neighbor_answers_the_sweep() -> None:
+def test_an_update_that_changes_a_path_does_not_wait_for_its_batch() -> None:
     near = Neighborhood(4)
     flooding = Flooding(near.graph, near.links, near.policy)
-    near.silent.update([3, 4])
-    near.links.sweep(0.0)
-    near.run(0.1)
-    flooding.put("a", b"update", 1, near.now)
-    assert flooding.take(near.now) == [(2, [b"update"])]
-    flooding.link_answered(2, near.now)
+    flooding.paths_changed(1.0)
     assert flooding.send_at == math.inf
-
-    near.silent.remove(3)
-    near.run(0.6)
-    flooding.link_answered(3, near.now)
-    assert flooding.send_at < math.inf
-    assert (flooding.take(near.now), flooding.take(near.now)) == ([(3, [b"update"])], [])
+    flooding.put("a", b"update", 1, 1.0)
+    flooding.paths_changed(1.0)
+    assert flooding.send_at == 1.0
 
 
 # -- digests ---------------------------------------------------------------------------------------
@@ -148,7 +139,7 @@ def test_a_digest_goes_towards_the_lowest_reachable_node_and_to_one_more_neighbo
 def test_the_last_four_neighbors_in_doubt_get_the_next_digest() -> None:
     digests, neighbors = digests_of(), set(range(2, 21))
     for neighbor in (2, 3, 4, 5, 5, 6):
-        digests.compare_with(neighbor)
+        digests.compare_with(neighbor, 0.0)
     assert digests.take_targets(neighbors - {4}, 0.0) == {3, 5, 6}
     assert len(digests.take_targets(neighbors, 0.0)) == 1
 
@@ -165,8 +156,8 @@ def test_the_own_digest_follows_the_graph() -> None:
 def test_repairs_keep_a_pause_and_a_sender_that_must_wait_gets_a_digest() -> None:
     digests = digests_of()
     assert [digests.needs_repair(2, 7, now) for now in (0.0, 0.09, 0.1)] == [True, False, True]
-    assert digests.send_at == pytest.approx(0.09 + 1.2)
-    assert digests.take_targets(set(range(2, 21)), 1.29) == {2}
+    assert digests.send_at == pytest.approx(0.09 + 0.4)
+    assert digests.take_targets(set(range(2, 21)), 0.49) == {2}
 
 
 def test_a_repair_waits_for_updates_in_flight_but_not_for_more_than_three_waits() -> None:
@@ -180,33 +171,9 @@ def test_a_repair_waits_for_updates_in_flight_but_not_for_more_than_three_waits(
     assert repairs == [False, False, False, True, False]
 
 
-# -- merges ----------------------------------------------------------------------------------------
-
-
-def test_only_separated_neighbors_are_merged_with_one_at_a_time() -> None:
-    failed = [node(number, DEAD) for number in (2, 3, 4)]
-    near = Neighborhood(13, *failed, node(5, down=range(1, 14)))
-    near.policy.patience = 2.0
-    merges = Merges(near.graph, near.links, near.policy)
-    merges.link_recovered(6, 1.0)
-    assert merges.next_at == math.inf
-    for number in (2, 3, 4, 5):
-        merges.link_recovered(number, 1.0)
-    assert (merges.next_at, merges.take(1.0)) == (1.0, failed[0])
-    assert merges.next_at == pytest.approx(1 + 2 * (0.5 + 10 * 0.01))
-
-    near.update(node(3))
-    near.links.down.add(4)
-    assert (merges.take(2.2).name, merges.next_at) == ("n5", math.inf)
-    merges.link_recovered(2, 2.3)
-    assert merges.next_at == pytest.approx(2.2 + 2 * (0.5 + 11 * 0.01))
-
-
-def test_a_merge_that_is_no_longer_needed_causes_no_pause() -> None:
-    near = Neighborhood(3, node(2, down=[1, 3]), node(3, DEAD))
-    merges = Merges(near.graph, near.links, near.policy)
-    merges.link_recovered(2, 1.0)
-    near.graph.update("n2", None)
-    assert merges.take(1.0) is None
-    merges.link_recovered(3, 1.1)
-    assert merges.next_at == 1.1
+def test_a_failed_node_in_doubt_is_a_target_even_in_a_full_mesh() -> None:
+    digests = digests_of(graph_of(21, node(2, DEAD), node(3, DEAD)))
+    digests.compare_with(2, 0.0)
+    digests.graph_changed(0.0)
+    assert digests.take_targets(set(range(4, 22)), digests.send_at) == {2}
+    assert digests.send_at == math.inf

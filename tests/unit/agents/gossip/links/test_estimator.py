@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 
 import pytest
@@ -12,6 +13,8 @@ from podwire.agents.gossip.core.links.sampler import MAX_SAVED, PINGS_EACH_S
 from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import node
 
+# The times of pings that are too far apart to start a hold.
+MINUTES = itertools.count(step=60)
 POLICY = LinkPolicy(0.65, hold_down_s=22, measures_latency=True)
 OUTAGE = "-" * 10 + "+"
 
@@ -48,13 +51,34 @@ def test_long_gaps_are_outages_only_on_a_link_that_otherwise_works() -> None:
     assert not estimate_of("-+" * 4 + ("++++" + OUTAGE) * 2).cost.is_flapping
 
 
-def test_the_latency_follows_lasting_changes_but_no_queue_or_jitter() -> None:
+def costs_after(*series: tuple[float, list[int]]) -> list[int]:
+    """Return the cost after each series of round trips, which are given with their time."""
     estimate, costs = Estimator(POLICY), []
-    for series_ms in ([40] * 5, [300] * 4, [43] * 5, [30, 50] * 5, [80] * 5, [1] * 5):
+    for now, series_ms in series:
         for each_ms in series_ms:
-            estimate.add_round_trip(each_ms / 1000, each_ms / 1000)
+            estimate.add_round_trip(each_ms / 1000, each_ms / 1000, now)
         costs.append(estimate.cost.round_trip_ms)
-    assert costs == [40, 40, 40, 40, 80, 0]
+    return costs
+
+
+def test_the_latency_follows_lasting_changes_but_no_queue_or_jitter() -> None:
+    series_ms = ([40] * 5, [300] * 4, [43] * 5, [30, 50] * 5, [80] * 5, [1] * 5)
+    assert costs_after(*enumerate(series_ms)) == [40, 40, 40, 40, 80, 0]
+
+
+@pytest.mark.parametrize(
+    ("second_rise_at", "costs"), [(10.9, [600, 600, 40]), (11.0, [300, 40, 40])]
+)
+def test_a_cost_that_rises_twice_within_ten_seconds_is_doubled_and_held_for_forty(
+    second_rise_at: float, costs: list[int]
+) -> None:
+    steps = [(0, 40), (1, 100), (second_rise_at, 300), (50.8, 40), (51, 40)]
+    assert costs_after(*((at, [ms] * 5) for at, ms in steps)) == [40, 100, *costs]
+
+
+def test_one_rise_just_after_a_hold_starts_the_next() -> None:
+    steps = [(0, 40), (1, 100), (2, 300), (42, 40), (51, 100), (52, 40)]
+    assert costs_after(*((at, [ms] * 5) for at, ms in steps))[3:] == [40, 200, 200]
 
 
 def costs_under_jitter(
@@ -64,7 +88,7 @@ def costs_under_jitter(
     costs = []
     for _ in range(pings):
         seconds = sum(delay_ms + rng.uniform(-jitter_ms, jitter_ms) for _ in range(2)) / 1000
-        estimate.add_round_trip(seconds, seconds)
+        estimate.add_round_trip(seconds, seconds, next(MINUTES))
         costs.append(estimate.cost.round_trip_ms)
     return costs
 

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
     from tests.generated.routing.graph import Link
 
 PERIOD_S = 0.02
-MAX_OUTAGE_S = 0.8
+# TCP's second retransmission.
+MAX_OUTAGE_S = 0.4
+# A flow that is no steady stream, so that only its sender misses packets.
+SPARSE_S = 0.2
 # Three rows of three nodes.
 GRID = {(n, n + 1) for n in range(9) if n % 3 < 2} | {(n, n + 3) for n in range(6)}
 
@@ -31,14 +34,14 @@ def ring(size: int) -> set[Link]:
     return {*itertools.pairwise(range(size)), (0, size - 1)}
 
 
-def converged(links: set[Link], flow: Link) -> Network:
-    """Return a network that has only these links, and a steady flow."""
+def converged(links: set[Link], flow: Link, interval_s: float = PERIOD_S) -> Network:
+    """Return a network that has only these links, and a flow."""
     size = 1 + max(map(max, links))
     network = Network(Graph(size), seed=1)
     network.graph.cuts.update(both_ways(sorted(mesh(size) - links)))
     network.start_all()
     network.run_until(10)
-    start_flow(network, Flow(*flow, interval_s=PERIOD_S))
+    start_flow(network, Flow(*flow, interval_s=interval_s))
     network.run_until(12.1)
     return network
 
@@ -67,7 +70,9 @@ def outage_s(network: Network, source: int, target: int) -> float:
         pytest.param(GRID, (0, 8), (1, 2), id="grid"),
     ],
 )
-def test_a_cut_without_a_witness_takes_one_timeout(links: set[Link], flow: Link, cut: Link) -> None:
+def test_a_cut_without_a_witness_takes_a_hurried_timeout(
+    links: set[Link], flow: Link, cut: Link
+) -> None:
     network = converged(links, flow)
     network.graph.cuts.update(both_ways([cut]))
     assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
@@ -81,16 +86,16 @@ def test_a_cut_without_a_witness_takes_one_timeout(links: set[Link], flow: Link,
         pytest.param(GRID, (0, 2), 1, id="the next best path has the same relay"),
     ],
 )
-def test_a_dead_relay_takes_one_timeout(links: set[Link], flow: Link, relay: int) -> None:
+def test_a_dead_relay_takes_a_hurried_timeout(links: set[Link], flow: Link, relay: int) -> None:
     network = converged(links, flow)
     network.kill(relay)
     assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
 
 
 def test_the_node_that_reports_its_link_to_a_dead_relay_keeps_probing_it() -> None:
-    network = converged(ring(8), (0, 3))
+    network = converged(ring(8), (0, 3), SPARSE_S)
     network.kill(1)
-    network.run_until(network.now + MAX_OUTAGE_S)
+    network.run_until(network.now + 1.1)
     member = network.hosts[0].member
     assert member.next_hops["node-1"] == "node-7"
     assert not member._router.knowledge.is_probed_by_others(member.member("node-1"), network.now)
@@ -110,12 +115,13 @@ def test_a_late_sign_of_life_leaves_an_advertised_link_to_its_retests() -> None:
 
 
 def test_a_node_relays_again_when_it_has_reported_the_cut_too() -> None:
-    network = converged(GRID, (0, 1))
+    network = converged(GRID, (0, 1), SPARSE_S)
     network.graph.cuts.update(both_ways([(0, 1)]))
-    network.run_until(network.now + 1)
-    assert network.hosts[2].member.path_to("node-4") == ["node-5"]
-    network.run_until(network.now + 0.7)
-    assert network.hosts[2].member.path_to("node-4") == ["node-1"]
+    relays = []
+    for _ in range(100):
+        network.run_until(network.now + 0.02)
+        relays += network.hosts[2].member.path_to("node-4")
+    assert [relay for relay, _ in itertools.groupby(relays)] == ["node-1", "node-5", "node-1"]
 
 
 @pytest.mark.parametrize(("dead", "is_relay"), [(5, False), (0, True)])

@@ -107,8 +107,9 @@ def test_paths_follow_the_reports_and_vanish_with_them() -> None:
     assert (graph.next_hops, graph.cut_off, graph.has_paths) == ({3: 2, 4: 2}, {5}, True)
     assert [graph.relays_to(number) for number in (2, 3, 4, 5)] == [[], [2], [2, 3], []]
     assert (graph.nodes_behind(2), graph.nodes_behind(3)) == ([3], [])
-    # Only one end of each of the links 1-3 and 3-5 reports it as down.
-    assert graph.last_resort_hops == {5: 3}
+    assert graph.last_resort_hops == {}
+    graph.compute_paths(fresh={(5, 4)})
+    assert (graph.cut_off, graph.last_resort_hops) == ({5}, {5: 2})
 
     for number in (1, 2, 5):
         graph.update(f"n{number}", node(number))
@@ -126,21 +127,6 @@ def test_an_avoided_relay_is_used_only_if_there_is_no_other() -> None:
 
 def test_a_node_without_room_for_a_report_relays() -> None:
     assert graph_of(3, node(1, down=[3]), node_without_report(2)).next_hops == {3: 2}
-
-
-def test_a_node_is_behind_slow_links_only_if_every_path_has_one() -> None:
-    reports = (node(1, slow=[2], down=[5]), node(4, slow=[1], down=[2, 3]), node(5, down=[2, 3]))
-    assert graph_of(5, *reports).behind_slow_links() == {4, 5}
-    assert graph_of(3, node(1, down=[2])).behind_slow_links() == set()
-
-
-def test_a_running_nodes_report_of_a_slow_link_overrides_its_peers_outdated_one() -> None:
-    near_end, behind = node(1, slow=[2], down=[3]), node(2, down=[1, 3])
-    assert graph_of(3, near_end, behind).behind_slow_links() == {2, 3}
-    near_end = node(1, down=[2])
-    assert graph_of(2, near_end, node(2, slow=[1])).behind_slow_links() == {2}
-    assert graph_of(2, near_end, node(2, SUSPECT, slow=[1])).behind_slow_links() == set()
-    assert graph_of(3, node(1, down=[2], slow=[3]), node(3, down=[2])).behind_slow_links() == {3}
 
 
 def test_each_node_is_watched_by_the_nearest_earlier_one_that_has_a_link_to_it() -> None:

@@ -132,13 +132,7 @@ def test_pings_that_waited_for_arp_do_not_make_a_link_slow() -> None:
     wire = Wire(lambda: max(0.001, 3.5 - wire.now))
     wire.run(4)
     assert wire.states == [DOWN, UP]
-    assert wire.link.round_trip.seconds < 0.01
-
-
-def test_a_queue_that_fills_again_causes_only_one_false_alarm() -> None:
-    wire = Wire(lambda: 1.5 if wire.now % 20 < 5 else 0.001)
-    wire.run(100)
-    assert wire.states == [DOWN, UP]
+    assert wire.link.round_trip_s < 0.01
 
 
 def test_a_cut_is_found_quickly_again_once_the_latency_is_gone() -> None:

@@ -9,7 +9,6 @@ import pytest
 from podwire.agents.gossip.core.links.link import Link, Route
 from podwire.agents.gossip.core.links.pinger import Pinger
 from podwire.agents.gossip.core.links.policy import LinkPolicy
-from podwire.agents.gossip.core.links.round_trip import RoundTrip
 from podwire.agents.gossip.core.prober import PROBE_SEQUENCES
 from podwire.agents.gossip.core.settings import PROFILES
 from tests.support.networks.gossip_links import DOWN, LOSSY, UP, state_of
@@ -49,21 +48,20 @@ def test_the_timeout_follows_the_probe_timeout_but_has_a_minimum() -> None:
 
 
 @pytest.mark.parametrize(
-    ("patience", "round_trip_s", "sparingly", "first_times", "down_at"),
+    ("patience", "round_trip_s", "first_times", "down_at"),
     [
-        (1, 0, False, [10, 11, 12], 16.5),
-        (1, 0, True, [10, 12, 14], 16.5),
-        (2, 0, False, [10, 12, 14], 23),
-        (1, 3, False, [10, 14, 15], 22.5),
-        (1, 16, False, [10, 27, 29], 48.5),
+        (1, 0, [10, 11, 12], 16.5),
+        (2, 0, [10, 12, 14], 23),
+        (1, 3, [10, 14, 15], 22.5),
+        (1, 16, [10, 27, 29], 48.5),
     ],
 )
 def test_retries_and_the_verdict_allow_for_the_host_s_load_and_the_latency(
-    patience, round_trip_s, sparingly, first_times, down_at
+    patience, round_trip_s, first_times, down_at
 ) -> None:
     link = new_link(patience=patience)
-    link.round_trip.seconds = round_trip_s
-    link.check(10.0, sparingly=sparingly)
+    link.round_trip_s = round_trip_s
+    link.check(10.0)
     link.check(10.5)
     times, verdict_at = unanswered_pings(link)
     assert (times[:3], verdict_at, link.overdue_at) == (first_times, down_at, math.inf)
@@ -71,7 +69,7 @@ def test_retries_and_the_verdict_allow_for_the_host_s_load_and_the_latency(
 
 def test_a_ping_is_overdue_after_one_retry_and_its_round_trip() -> None:
     link = new_link(patience=2)
-    link.round_trip.seconds = 3
+    link.round_trip_s = 3
     assert link.overdue_at == math.inf
     link.sent(10.0)
     link.check(10.5)
@@ -82,7 +80,7 @@ def test_a_ping_is_overdue_after_one_retry_and_its_round_trip() -> None:
 def test_a_link_that_has_lost_pings_may_be_silent_for_longer(gap, retries) -> None:
     link = Link(Route(2), LinkPolicy(timeout_s=3.25))
     now = play(link, "+" + "-" * gap + "+")
-    link.check(now, sparingly=True)
+    link.check(now)
     times, verdict_at = unanswered_pings(link)
     assert (times[1] - now, verdict_at - now) == (0.5, 3.25 + 0.5 * retries)
 
@@ -148,15 +146,48 @@ def test_an_ack_counts_once_for_ten_seconds_and_not_after_its_link_was_removed()
     assert (answers, pinger.get_timer()) == ([True], math.inf)
 
 
+# -- pod packets -----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("stream_until", "is_steady", "patience", "loss", "down_at"),
+    [
+        pytest.param(9.8, True, 1, 0, 12.6, id="hurried"),
+        pytest.param(9.8, False, 1, 0, 16.5, id="occasional packets"),
+        pytest.param(9.6, True, 1, 0, 16.5, id="a stream that has ended"),
+        pytest.param(9.8, True, 2, 0, 23, id="busy host"),
+        pytest.param(9.8, True, 1, 0.1, 16.5, id="known loss"),
+    ],
+)
+def test_only_the_end_of_a_steady_stream_hurries_the_verdict(
+    stream_until, is_steady, patience, loss, down_at
+) -> None:
+    link = new_link(patience=patience)
+    link.estimate.loss = loss
+    link.note_pod_packets(stream_until, is_steady=is_steady)
+    link.check(10.0)
+    assert unanswered_pings(link)[1] == pytest.approx(down_at)
+
+
+def test_a_link_is_slow_instead_of_down_while_pod_packets_arrive() -> None:
+    link = new_link()
+    link.sent(0.0)
+    for now in range(5, 100, 5):
+        link.note_pod_packets(now, is_steady=False)
+        link.wants_ping(now + 4.9)
+    assert (state_of(link), link.estimate.cost.is_slow) == (UP, True)
+    assert unanswered_pings(link)[1] == 95 + 6.5
+
+
 # -- the round trip --------------------------------------------------------------------------------
 
 
 def estimates(*samples: float) -> list[tuple[float, bool]]:
     """Return the estimate after each round trip, and whether another ping should follow."""
-    round_trip, results = RoundTrip(quick_s=0.5), []
+    link, results = new_link(), []
     for step, sample_s in enumerate(samples):
-        is_surprising = round_trip.add(8.0 * step, 8.0 * step + sample_s)
-        results.append((round(round_trip.seconds, 6), is_surprising))
+        link.answered(link.sent(8.0 * step), 8.0 * step + sample_s)
+        results.append((round(link.round_trip_s, 6), link.get_timer() < math.inf))
     return results
 
 
@@ -164,44 +195,17 @@ def test_a_sudden_delay_is_checked_and_forgotten_if_the_next_ack_is_quick() -> N
     assert estimates(0.25, 0.5, 0.25) == [(0.25, False), (0.5, True), (0.25, False)]
 
 
-def test_a_confirmed_delay_fades_slowly_and_is_gone_after_three_quick_acks_in_a_row() -> None:
-    assert estimates(4, 1, 0, 0, 1, 0, 0, 0.25) == [
-        (4, True),
-        (3.8, False),
-        (3.61, True),
-        (3.4295, True),
-        (3.258025, False),
-        (3.095124, True),
-        (2.940368, True),
-        (0.25, False),
-    ]
+def test_a_confirmed_delay_fades_slowly() -> None:
+    assert estimates(4, 1, 1, 5) == [(4, True), (3.8, False), (3.61, False), (5, False)]
 
 
-def test_a_false_alarm_is_allowed_for_during_two_minutes_up_to_one_second() -> None:
-    round_trip = RoundTrip(quick_s=0.5)
-    assert (round_trip.allowance_s, round_trip.is_negligible) == (0, True)
-    round_trip.note_false_alarm(0.5, 10.0)
-    assert (round_trip.allowance_s, round_trip.is_negligible) == (0.5, False)
-    round_trip.note_false_alarm(3.0, 10.0)
-    round_trip.add(130.0, 130.0)
-    assert round_trip.allowance_s == 1
-    round_trip.add(131.0, 131.0)
-    assert round_trip.allowance_s == 0
-
-
-@pytest.mark.parametrize(
-    ("ping", "delay_s", "state", "allowance_s"),
-    [(0, 6.6, UP, 1), (0, 6.5, DOWN, 1), (1, 6.6, DOWN, 0)],
-)
-def test_a_link_is_up_with_one_ack_only_if_its_first_ping_was_delayed_beyond_the_timeout(
-    ping, delay_s, state, allowance_s
-) -> None:
+@pytest.mark.parametrize(("ping", "state"), [(0, UP), (1, DOWN)])
+def test_a_link_is_up_with_one_ack_only_if_its_first_ping_was_merely_late(ping, state) -> None:
     link = new_link()
     pings = [link.sent(10.0), link.sent(11.0)]
     link.wants_ping(16.5)
-    link.answered(pings[ping], pings[ping].at + delay_s)
-    link.round_trip.seconds = 0
-    assert (state_of(link), link.round_trip.allowance_s) == (state, allowance_s)
+    link.answered(pings[ping], 18.0)
+    assert (state_of(link), link.was_only_late) == (state, state is UP)
 
 
 def test_a_link_that_is_down_counts_the_late_acks_of_its_recent_pings() -> None:

@@ -42,16 +42,16 @@ def test_three_missed_pings_start_a_sweep_unless_others_accuse_the_peer() -> Non
     assert (near.pinged(), explained.pinged()) == ([2] * 4 + [3, 4] + [2] * 3, [2] * 7)
 
 
-def test_a_sweep_retries_half_as_often_blames_no_peer_and_causes_no_second_sweep() -> None:
+def test_a_sweep_blames_no_peer_and_causes_no_second_sweep() -> None:
     near = Neighborhood()
     near.silent.add(3)
     near.links.sweep(0.0)
     assert near.links.is_sweeping
     near.run(0.5)
     near.links.sweep(near.now)
-    assert (near.links.awaited_by_sweep(), near.take_changes()) == ({3}, False)
+    assert (near.links.is_sweeping, near.take_changes()) == (True, False)
     near.run(0.5)
-    assert (near.pinged(), near.overdue) == ([2, 3, 4, 3, 3, 3], {})
+    assert (near.pinged(), near.overdue) == ([2, 3, 4, *[3] * 6], {})
     assert (near.links.down, near.links.is_sweeping) == ({3}, False)
 
 
@@ -85,7 +85,9 @@ def test_a_sweep_does_not_wait_for_a_lossy_slow_or_forgotten_link() -> None:
     near.links.sweep(near.now)
     near.run(0.1)
     near.links.forget(5, near.now)
-    assert near.links.awaited_by_sweep() == {4}
+    assert near.links.is_sweeping
+    near.links.forget(4, near.now)
+    assert not near.links.is_sweeping
 
 
 def test_a_sweep_ends_after_one_timeout_although_an_earlier_gap_postpones_a_verdict() -> None:
@@ -98,7 +100,7 @@ def test_a_sweep_ends_after_one_timeout_although_an_earlier_gap_postpones_a_verd
     near.silent.add(2)
     near.links.sweep(near.now)
     near.run(0.6)
-    assert near.links.awaited_by_sweep() == {2}
+    assert near.links.is_sweeping
     near.run(0.2)
     assert (near.links.is_sweeping, near.links.down) == (False, set())
 
@@ -125,13 +127,24 @@ def test_suspected_and_failed_nodes_do_not_count_as_withheld() -> None:
     assert (near.links.withheld(), near.links.down_links()) == ([2, 3, 4], set())
 
 
-@pytest.mark.parametrize("request_name", ["is_alive", "expect_down", "relaying_failed"])
+@pytest.mark.parametrize("request_name", ["is_alive", "expect_down"])
 def test_one_confirmed_link_takes_the_withheld_links_to_live_nodes_with_it(request_name) -> None:
     near = Neighborhood(5)
     near.cut(2, 3, 4)
     near.update(node(4, DEAD))
     getattr(near.links, request_name)(2, near.now)
     assert near.links.down_links() == {2, 3}
+
+
+@pytest.mark.parametrize("is_asked_first", [False, True])
+def test_a_link_that_another_node_needs_is_advertised_alone(is_asked_first: bool) -> None:
+    near = Neighborhood(5)
+    if is_asked_first:
+        near.links.relaying_failed(2, near.now)
+    near.cut(2, 3)
+    if not is_asked_first:
+        near.links.relaying_failed(2, near.now)
+    assert (near.links.down_links(), near.links.withheld()) == ({2}, [2, 3])
 
 
 def test_a_link_that_is_advertised_already_takes_no_withheld_link_with_it() -> None:

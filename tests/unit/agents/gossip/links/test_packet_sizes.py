@@ -23,7 +23,7 @@ def with_black_hole() -> Neighborhood:
     """Return n1, which has just found that its link to n2 drops large packets."""
     near = Neighborhood()
     near.black_holes.add(TUNNEL)
-    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
+    near.sizes.responses_are_missing(2, 4, 0.0, is_usual=False)
     near.run(1.05)
     assert (near.sizes.black_holes(), near.sizes.has_changes) == (set(), False)
     near.run(0.1)
@@ -33,85 +33,28 @@ def with_black_hole() -> Neighborhood:
     return near
 
 
-class Traffic:
-    """Pod packets from n1 to some neighbors, which return fewer."""
-
-    def __init__(self, near: Neighborhood, neighbors: range = range(2, 3)) -> None:
-        self._near = near
-        self._neighbors = neighbors
-        self._counts = 0, 0
-
-    def run(self, seconds: int, *, answered: int = 10, missing: int = 10) -> None:
-        """Report these numbers of packets eight times a second."""
-        for _ in range(seconds * 8):
-            self._counts = self._counts[0] + answered + missing, self._counts[1] + answered
-            for neighbor in self._neighbors:
-                self._near.sizes.neighbor_is_unbalanced(neighbor, 4, self._counts, self._near.now)
-            self._near.run(0.125)
+def send_one_way(near: Neighborhood, seconds: int, neighbors: range = range(2, 3)) -> None:
+    """Report in each second that some neighbors return nothing, as usual."""
+    for _ in range(seconds):
+        for neighbor in neighbors:
+            near.sizes.responses_are_missing(neighbor, 4, near.now, is_usual=True)
+        near.run(1)
 
 
-def test_a_link_with_steady_traffic_is_tested_rarely_once_its_rates_are_known() -> None:
+def test_a_one_way_flow_gets_a_routine_test_every_six_seconds() -> None:
     near = Neighborhood()
-    Traffic(near).run(50)
+    send_one_way(near, 20)
     near.run(20)
-    assert near.full_sized_at == [0.1, 2.225, 22.35, 42.475]
+    assert near.full_sized_at == [0, 6, 12, 18]
     assert (near.sizes.has_changes, near.sizes.get_timer()) == (False, math.inf)
 
 
-@pytest.mark.parametrize(
-    ("answered", "missing", "is_found"),
-    [(2, 10, True), (10, 2, True), (10, 35, True), (4, 10, False), (10, 29, False)],
-)
-def test_a_sharp_change_of_the_traffic_brings_the_next_test_forward(
-    answered: int, missing: int, is_found: bool
-) -> None:
+def test_an_unusual_lack_brings_the_next_test_forward() -> None:
     near = Neighborhood()
-    traffic = Traffic(near)
-    traffic.run(6)
-    near.black_holes.add(TUNNEL)
-    traffic.run(4, answered=answered, missing=missing)
-    assert bool(near.sizes.black_holes()) is is_found
-    traffic.run(14, answered=answered, missing=missing)
-    assert near.sizes.black_holes() == {2}
-
-
-@pytest.mark.parametrize(("later_round_trip_s", "full_sized_pings"), [(0.3, 0), (0.45, 1)])
-def test_a_routine_test_spares_a_link_with_a_queue_but_not_one_with_latency(
-    later_round_trip_s: float, full_sized_pings: int
-) -> None:
-    near = Neighborhood()
-    near.delays[2] = 0.5
-    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
-    near.run(0.1)
-    near.delays[2] = later_round_trip_s
-    near.run(30)
-    assert (len(near.full_sized_at), near.sizes.get_timer()) == (full_sized_pings, math.inf)
-
-
-def test_a_queue_does_not_end_a_test_that_follows_a_change_of_the_traffic() -> None:
-    near = Neighborhood()
-    traffic = Traffic(near)
-    traffic.run(6)
-    near.black_holes.add(TUNNEL)
-    traffic.run(2, answered=0)
-    near.delays[2] = 0.5
-    near.sizes.neighbor_is_unbalanced(2, 4, (1140, 480), near.now)
-    near.run(0.1)
-    del near.delays[2]
-    near.run(2)
-    assert (near.sizes.black_holes(), near.full_sized_at[2]) == ({2}, 8.5)
-
-
-def test_a_queue_does_not_end_a_test_whose_full_sized_pings_are_missing() -> None:
-    near = Neighborhood()
-    near.black_holes.add(TUNNEL)
-    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
-    near.run(0.35)
-    near.delays[2] = 0.5
-    near.run(0.1)
-    del near.delays[2]
-    near.run(2)
-    assert near.sizes.black_holes() == {2}
+    send_one_way(near, 1)
+    near.sizes.responses_are_missing(2, 4, near.now, is_usual=False)
+    near.run(20)
+    assert near.full_sized_at == [0, 2]
 
 
 def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
@@ -131,11 +74,11 @@ def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
 def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
     near = with_black_hole()
     near.black_holes.clear()
-    traffic = Traffic(near)
-    traffic.run(5)
+    near.run(5)
     assert not near.sizes.black_holes()
     near.black_holes.add(TUNNEL)
-    traffic.run(4, answered=0)
+    near.sizes.responses_are_missing(2, 4, near.now, is_usual=False)
+    near.run(2)
     near.black_holes.clear()
     near.run(near.policy.hold_down_s)
     assert near.sizes.black_holes() == {2}
@@ -145,7 +88,7 @@ def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
 
 def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> None:
     near = with_black_hole()
-    near.sizes.neighbor_is_unbalanced(2, 6, (2, 0), near.now)
+    near.sizes.responses_are_missing(2, 6, near.now, is_usual=False)
     near.run(5)
     assert near.sizes.black_holes() == {2}
 
@@ -153,8 +96,8 @@ def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> N
 def test_a_tunnel_that_drops_everything_is_no_black_hole() -> None:
     near = Neighborhood()
     near.blocked.add(TUNNEL)
-    Traffic(near).run(29)
-    assert (near.sizes.black_holes(), near.full_sized_at) == (set(), [])
+    send_one_way(near, 29)
+    assert (near.sizes.black_holes(), len(near.full_sized_at)) == (set(), 5)
 
 
 @pytest.mark.parametrize("loss", [0.1, 0.5, 0.8])
@@ -171,29 +114,35 @@ def test_random_loss_is_no_black_hole(loss: float) -> None:
     sizes, now = SizeMonitor(near.graph, near.policy, near.links, send), 0.0
     for _ in range(5000):
         now += 2
-        sizes.neighbor_is_unbalanced(2, 4, (2, 0), now)
+        sizes.responses_are_missing(2, 4, now, is_usual=False)
         sizes.handle_timer(now)
         while acks:
             sizes.acked(acks.pop(0), now)
     assert (sizes.has_changes, next(numbers) > 500) == (False, True)
 
 
-@pytest.mark.parametrize(("round_trip_s", "pause_s"), [(0.2, 6), (0.5, 15), (1.5, 20)])
+@pytest.mark.parametrize(("round_trip_s", "pause_s"), [(0.01, 6), (0.15, 15), (1.5, 20)])
 def test_a_narrow_link_is_tested_less_often(round_trip_s: float, pause_s: float) -> None:
     near = Neighborhood()
     near.delays[2] = round_trip_s
-    near.black_holes.add(TUNNEL)
-    near.sizes.neighbor_is_unbalanced(2, 4, (2, 0), 0.0)
-    near.run(70)
-    # The first full-sized ping waits for the acks of two small ones.
-    assert near.full_sized_at[0] == pytest.approx(2 * round_trip_s)
-    assert near.full_sized_at[-1] - near.full_sized_at[-2] == pytest.approx(pause_s)
+    send_one_way(near, 70)
+    assert near.full_sized_at[-1] - near.full_sized_at[-2] == pytest.approx(pause_s, abs=1)
+
+
+def test_latency_does_not_make_a_link_count_as_narrow() -> None:
+    near = Neighborhood()
+    near.delays[2] = 0.15
+    for _ in range(5):
+        near.links.check(2, near.now)
+        near.run(1)
+    send_one_way(near, 13)
+    assert near.full_sized_at == [5, 11, 17]
 
 
 def test_many_links_share_one_rate() -> None:
     near = Neighborhood(41)
-    Traffic(near, range(2, 42)).run(29)
-    assert sorted(set(near.full_sized_at)) == [0.1, 10.225]
+    send_one_way(near, 19, range(2, 42))
+    assert sorted(set(near.full_sized_at)) == [0, 10]
 
 
 def test_a_test_ends_with_its_link_or_its_node() -> None:

@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.gossip.core.links.graph import Graph as LinkGraph
-from podwire.agents.gossip.core.links.report import LinkProblem, Report, with_report
+from podwire.agents.gossip.core.links.report import LinkProblem
 from podwire.agents.gossip.core.member import emit_alive
 from podwire.agents.gossip.core.membership import PORT
-from podwire.agents.gossip.core.messages import MAX_META, Alive, Dead, Ping, Suspect, emit_message
+from podwire.agents.gossip.core.messages import MAX_META, Dead, Suspect, emit_message
 from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags, parse_tags
@@ -23,7 +22,7 @@ from tests.generated.routing.network import Network
 from tests.generated.routing.traffic import start_flow
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
     from podwire.agents.gossip.core.membership import Membership
 
@@ -90,16 +89,15 @@ def test_a_line_is_found_without_any_traffic() -> None:
     assert member(network, 5).next_hops == {f"node-{number}": "node-4" for number in range(4)}
 
 
-def test_all_nodes_of_a_line_test_their_links_together_and_suspect_no_node() -> None:
+def test_each_node_of_a_line_reports_once_and_suspects_no_node() -> None:
     network = started(8, (0, 7))
     changes, reported_at = [], []
     network.on_state = lambda *change: changes.append(change)
     network.on_link_update = lambda host: reported_at.append(network.now)
     cut(network, (pair for pair in itertools.combinations(range(8), 2) if pair[1] > pair[0] + 1))
-    run(network, 2)
+    run(network, 3)
     assert len(member(network, 0).path_to("node-7")) == 6
     assert (len(reported_at), changes) == (8, [])
-    assert max(reported_at) - min(reported_at) < 0.2
 
 
 def test_three_deaths_under_traffic_cause_no_link_update() -> None:
@@ -246,53 +244,6 @@ def test_a_relay_reports_the_link_to_a_silent_node_instead_of_being_blamed() -> 
     run(network, 3)
     assert member(network, 0).link_problems == {"node-2": LinkProblem.DOWN}
     assert member(network, 1).link_problems == {"node-2": LinkProblem.DOWN}
-
-
-def test_without_any_path_packets_try_a_link_that_only_one_end_reports_as_down() -> None:
-    # A star around node-0, whose link to node-1 only node-1 reports as down.
-    down = {0: [], 1: [0, 2, 3], 2: [1, 3], 3: [1, 2]}
-    view = LinkGraph(FIRST_IP + 1)
-    for number, record in enumerate(member(started(4), 0).members()):
-        report = Report(down=frozenset(FIRST_IP + peer for peer in down[number]))
-        view.update(record.name, record._replace(meta=with_report(record.meta, report)))
-    view.compute_paths()
-    assert view.cut_off == {FIRST_IP, FIRST_IP + 2, FIRST_IP + 3}
-    assert view.last_resort_hops == {FIRST_IP + 2: FIRST_IP, FIRST_IP + 3: FIRST_IP}
-
-
-def test_a_lossy_link_among_many_busy_ones_gets_the_extra_probes() -> None:
-    network = started(12)
-    node = member(network, 0)
-    probed = []
-
-    def record_probes(kind: str, ip: int, messages: Sequence[object]) -> None:
-        if kind == "sent" and isinstance(messages[0], Ping):
-            probed.append(messages[0].node)
-
-    node.watchers.append(record_probes)
-    for second in range(1, 45):
-        counters = {f"node-{number}": (10 * second, 10 * second) for number in range(1, 12)}
-        counters["node-7"] = (10 * second, 8 * second)
-        node.observe_traffic(counters, now=network.now)
-        run(network, 1)
-    assert probed.count("node-7") >= 10
-
-
-def test_updates_wait_for_the_sweep_instead_of_being_sent_into_broken_links() -> None:
-    network = started(30, (1, 28))
-    lost = []
-
-    def record_lost_updates(kind: str, ip: int, messages: Sequence[object]) -> None:
-        if kind == "sent" and ip > FIRST_IP + 15 and isinstance(messages[0], Alive):
-            lost.append(ip)
-
-    for number in range(15):
-        member(network, number).watchers.append(record_lost_updates)
-    cut(network, itertools.product(range(15), range(16, 30)))
-    run(network, 5)
-    assert len(member(network, 5).next_hops) == 14
-    broken_links = 15 * 14
-    assert len(lost) < broken_links
 
 
 def test_a_link_that_was_only_slow_is_up_again_with_its_first_ack() -> None:

@@ -90,7 +90,8 @@ class Node:
             first = messages[0]
             is_indirect = isinstance(first, IndirectPing) and self.answers_indirect_pings
             is_lost = (datagram.via or datagram.ip) in self.silent
-            is_lost = is_lost or datagram.via in self.without_tunnel
+            is_dead = datagram.ip in self.silent and not self.answers_indirect_pings
+            is_lost = is_lost or is_dead or datagram.via in self.without_tunnel
             if (isinstance(first, Ping) or is_indirect) and not is_lost:
                 ack = (self.now + 0.001, next(self._order), datagram.ip, first.seq)
                 heapq.heappush(self._acks, ack)
@@ -128,25 +129,18 @@ def test_a_full_mesh_sends_nothing_for_routing() -> None:
     assert (own.member.node_at(3), own.member.node_at(9)) == (node(3), None)
 
 
-def test_a_report_that_names_this_node_starts_a_sweep_whose_pings_pass_it_on() -> None:
+def test_a_report_that_names_this_node_starts_a_sweep() -> None:
     own = Node()
     own.silent.add(3)
-    alarm = own.learn(3, down=[1])
+    own.learn(3, down=[1])
     own.run(0.05)
-    assert sorted((target, messages[1:]) for _, target, messages in own.link_tests()) == [
-        (target, [alarm]) for target in (2, 3, 4)
-    ]
+    assert sorted(own.tested()) == [2, 3, 4]
     assert own.member.next_hops == {"n3": "n2"}
 
     own.run(0.7)
     assert own.member.link_problems == {"n3": LinkProblem.DOWN}
     assert parse_report(own.member.own.meta) == report(down=[3])
     assert own.recipients_of(alive(own.member.own)) == [2, 4]
-
-    own.sent.clear()
-    own.receive(Suspect(2, "n1", "n2"))
-    own.run(0.01)
-    assert {len(messages) for _, _, messages in own.link_tests()} == {1}
 
 
 def test_a_report_about_a_link_that_is_being_tested_starts_no_sweep() -> None:
@@ -175,7 +169,7 @@ def test_paths_are_events_and_are_computed_at_a_bounded_rate() -> None:
     own.learn(5, down=[1])
     own.learn(5, down=[1, 2, 4])
     own.learn(3, down=[1])
-    own.run(0.024)
+    own.run(0.004)
     assert events_of(own.member, PathChanged) == [PathChanged("n5", "n2")]
     assert own.member.path_to("n5") == ["n2"]
     own.run(0.002)
@@ -270,7 +264,7 @@ def test_the_state_is_exchanged_with_a_failed_node_that_answers_again() -> None:
     own.exchanges()
     own.silent.clear()
     own.receive(Ping(7, "n1"), sender=3)
-    own.run(0.3)
+    own.run(0.7)
     assert own.exchanges() == [3]
 
 
@@ -352,17 +346,6 @@ def test_a_relay_whose_test_fails_is_asked_about_its_next_link() -> None:
     assert (target, request) == (2, expected)
 
 
-@pytest.mark.parametrize(
-    ("counters", "target"), [({"n4": (1, 1)}, 4), ({"n4": (1, 1), "n5": (2, 0)}, 5)]
-)
-def test_the_fourth_probe_goes_to_a_neighbor_with_traffic(counters, target) -> None:
-    own = Node(9)
-    own.run(3)
-    own.member.observe_traffic(counters, now=own.now)
-    own.run(1.5)
-    assert [datagram.ip for _, datagram, _ in own.sent][3] == target
-
-
 @pytest.mark.parametrize(("is_alive", "state", "down"), [(True, ALIVE, [3]), (False, SUSPECT, [])])
 def test_swim_decides_whether_a_silent_link_is_advertised(is_alive, state, down) -> None:
     own = Node()
@@ -377,11 +360,11 @@ def test_swim_decides_whether_a_silent_link_is_advertised(is_alive, state, down)
     assert parse_report(own.member.own.meta) == report(down=down)
 
 
-def test_a_suspect_behind_a_slow_link_gets_ten_more_seconds() -> None:
+def test_suspects_get_ten_more_seconds_while_any_link_is_slow() -> None:
     own = Node(3)
     own.learn(3, slow=[1, 2])
     own.receive(Suspect(2, "n3", "n2"), Suspect(1, "n2", "n3"))
-    assert [own.member.suspicion(name).until for name in ("n2", "n3")] == [4, 14]
+    assert [own.member.suspicion(name).until for name in ("n2", "n3")] == [14, 14]
 
 
 @pytest.mark.parametrize(
@@ -399,14 +382,16 @@ def test_after_a_stall_all_suspects_get_more_time_while_a_link_is_broken(
     assert suspicion.until - suspicion.since == pytest.approx(4 + extra_s)
 
 
-def test_the_only_relay_stays_in_use_while_just_one_end_reports_its_link_as_down() -> None:
+def test_the_only_relay_stays_in_use_while_the_report_of_its_link_is_fresh() -> None:
     own = Node(3)
     own.silent.add(3)
     own.learn(3, down=[1])
-    own.run(1)
+    own.run(4)
     own.learn(2, down=[1])
-    own.run(1)
+    own.run(2.5)
     assert own.member.next_hops == {"n3": "n2"}
+    own.run(0.2)
+    assert own.member.next_hops == {}
 
 
 def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
@@ -423,7 +408,8 @@ def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
 @pytest.mark.parametrize(("received", "expected"), [(0, [2]), (5, [])])
 def test_missing_responses_cause_a_full_sized_ping(received: int, expected: list[int]) -> None:
     own = Node()
-    own.member.observe_traffic({"n2": (5, received)}, now=own.now)
-    own.run(5)
+    for _ in range(2):
+        own.member.observe_traffic({"n2": (5, received)}, now=own.now)
+        own.run(1)
     padded = [(each.via, messages[0]) for _, each, messages in own.sent if each.is_full_sized]
     assert [via for via, ping in padded if ping.is_full_sized] == expected

@@ -1,6 +1,8 @@
-"""Which counters show a busy neighbor, and which a silent one."""
+"""Which counters show that a neighbor's responses have stopped, or have become fewer."""
 
 from __future__ import annotations
+
+import itertools
 
 import pytest
 
@@ -40,38 +42,46 @@ def test_a_slow_link_may_be_silent_for_its_round_trip() -> None:
     assert silent == [False, False, False, False, True]
 
 
+@pytest.mark.parametrize(("pause_s", "is_steady"), [(0.05, True), (0.125, False)])
+def test_a_steady_stream_is_silent_once_when_its_responses_stop(pause_s, is_steady) -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
+    seen = [watch.observe({7: (min(n, 30), min(n, 30))}, n * pause_s) for n in range(1, 60)]
+    assert (seen[10].responding, seen[29].responding) == ({7: False}, {7: is_steady})
+    assert [step for step, each in enumerate(seen) if each.silent] == [30] * is_steady
+
+
 @pytest.mark.parametrize(
-    ("counters", "unbalanced"),
+    ("periods", "expected"),
     [
-        pytest.param([(1, 1), (2, 2), (3, 3)], [], id="answered"),
-        pytest.param([(1, 0), (2, 1), (3, 2)], [], id="one packet is always under way"),
-        pytest.param([(5, 4), (10, 8), (15, 13), (20, 17)], [1, 3], id="some are lost"),
-        pytest.param([(1, 50), (6, 53)], [1], id="an earlier surplus does not hide loss"),
+        pytest.param([(5, 5), (5, 5)], {}, id="answered"),
+        pytest.param([(5, 4), (5, 6), (5, 4)], {}, id="one packet is under way"),
+        pytest.param([(24, 8), (26, 8), (21, 9), (28, 8)], {}, id="healthy TCP"),
+        pytest.param([(5, 5), (205, 105)], {}, id="a new transfer"),
+        pytest.param([(5, 5), (17, 6)], {1: False}, id="a new transfer stalls"),
+        pytest.param([(200, 100), (6, 4)], {1: False}, id="a running transfer stalls"),
+        pytest.param([(5, 5), (5, 4), (5, 4)], {2: False}, id="a slow flow is lost"),
+        pytest.param([(9, 0), (9, 0), (9, 0)], {0: False, 1: True, 2: True}, id="one-way"),
+        pytest.param([(1, 50), (0, 0), (5, 0)], {2: False}, id="an earlier surplus"),
     ],
 )
-def test_a_neighbor_is_unbalanced_if_it_returns_fewer_packets_than_it_gets(
-    counters: list[tuple[int, int]], unbalanced: list[int]
-) -> None:
-    watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
-    seen = [watch.observe({7: pair}, now=0.2 * step) for step, pair in enumerate(counters)]
-    assert [step for step, each in enumerate(seen) if each.unbalanced == [7]] == unbalanced
+def test_responses_are_lacking_if_there_are_none_or_unusually_few(periods, expected) -> None:
+    watch, lacking = TrafficWatch(round_trip_s=lambda neighbor: 0.0), {}
+    watch.observe({7: (0, 0)}, 0.0)
+    totals = itertools.accumulate(periods, lambda a, b: (a[0] + b[0], a[1] + b[1]))
+    for period, counts in enumerate(totals):
+        if found := watch.observe({7: counts}, period + 1.0).lacking:
+            lacking[period] = found[7]
+    assert lacking == expected
 
 
-def test_a_lasting_imbalance_is_reported_once() -> None:
+def test_a_lasting_lack_is_reported_once() -> None:
     watch = TrafficWatch(round_trip_s=lambda neighbor: 0.0)
-    seconds = [*range(1, 30), *range(50, 60)]
-    assert [at for at in seconds if watch.observe({7: (5 * at, 0)}, at).long_unbalanced] == [7, 56]
+    seconds = [*range(30), *range(50, 60)]
+    assert [at for at in seconds if watch.observe({7: (5 * at, 0)}, at).long_lacking] == [7, 56]
 
 
 @pytest.mark.parametrize(("packets", "pause_s"), [(0, 0.2), (1, 0.2), (2, 0.1), (500, 0.03)])
-def test_counters_are_read_about_once_for_each_packet(packets: int, pause_s: float) -> None:
+def test_counters_are_read_about_twice_for_each_packet(packets: int, pause_s: float) -> None:
     pace = ReadingPace()
     pace.next_pause_s({1: 1, 2: 1}, 0.0)
-    assert pace.next_pause_s({1: 1 + packets, 2: 2, 3: 1}, 0.2) == pause_s
-
-
-@pytest.mark.parametrize(("has_relays", "pause_s"), [(True, 0.05), (False, 0.1)])
-def test_a_node_with_relays_reads_twice_for_each_packet(has_relays, pause_s) -> None:
-    pace = ReadingPace()
-    pace.next_pause_s({1: 1}, 0.0, has_relays=has_relays)
-    assert pace.next_pause_s({1: 3}, 0.2, has_relays=has_relays) == pause_s
+    assert pace.next_pause_s({1: 1 + packets, 2: 2, 3: 1}, 0.4) == pause_s

@@ -1,4 +1,4 @@
-"""A witness shortens the wait for a cut, but takes no stall or delay for one."""
+"""A witness shortens the wait for a cut, and takes a delay for one only in a steady stream."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from tests.support.networks.gossip_links import Neighborhood
 from tests.support.networks.gossip_values import node
 
 
-def with_busy_link(size: int = 3) -> Network:
+def with_busy_link(size: int = 3, interval_s: float = 0.02) -> Network:
     network = Network(Graph(size), seed=1)
     network.start_all()
-    start_flow(network, Flow(0, 1, interval_s=0.02))
+    start_flow(network, Flow(0, 1, interval_s=interval_s))
     network.run_until(4)
     return network
 
 
-def test_both_ends_of_a_busy_link_have_a_detour_within_400_ms() -> None:
+def test_both_ends_of_a_busy_link_have_a_detour_within_200_ms() -> None:
     network = with_busy_link()
     network.graph.cuts.update(both_ways([(0, 1)]))
-    network.run_until(4.4)
+    network.run_until(4.2)
     network.refresh_routes()
     assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (2, 2)
 
@@ -41,8 +41,17 @@ def test_two_cuts_have_a_detour_within_500_ms(also_cut: int, relay: int) -> None
     assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (relay, relay)
 
 
+@pytest.mark.parametrize("cut", [(0, 1), (1, 0)])
+def test_a_one_way_cut_has_a_detour_within_400_ms(cut: tuple[int, int]) -> None:
+    network = with_busy_link()
+    network.graph.cuts.add(cut)
+    network.run_until(4.4)
+    network.refresh_routes()
+    assert (network.hosts[0].routes[1], network.hosts[1].routes[0]) == (2, 2)
+
+
 def test_a_late_copy_of_a_notice_causes_no_report() -> None:
-    network = with_busy_link(4)
+    network = with_busy_link(4, interval_s=0.2)
     network.graph.latency_s.update({(0, 1): 0.5, (0, 2): 0.3})
     network.run_until(6)
     assert network.link_updates == 0
@@ -50,7 +59,7 @@ def test_a_late_copy_of_a_notice_causes_no_report() -> None:
 
 @pytest.mark.parametrize("outward_s", [0.0, 0.28, 0.3, 0.31, 0.33, 0.6])
 def test_a_sudden_round_trip_of_600_ms_causes_no_report(outward_s: float) -> None:
-    network = with_busy_link()
+    network = with_busy_link(interval_s=0.2)
     network.graph.latency_s.update({(0, 1): outward_s, (1, 0): 0.6 - outward_s})
     network.run_until(6)
     assert network.link_updates == 0
@@ -72,15 +81,6 @@ def test_notices_that_have_queued_during_a_stall_prove_nothing(apart_s, down) ->
     near.run(apart_s)
     near.links.take_notice(2, 2, near.now)
     assert near.links.down_links() == down
-
-
-@pytest.mark.parametrize(("silent", "is_sweeping"), [({2}, False), ({2, 3}, True)])
-def test_a_second_silent_link_starts_a_sweep_early(silent, is_sweeping) -> None:
-    near = Neighborhood()
-    near.silent.update(silent)
-    near.links.traffic_stopped(2, 4, 0.0)
-    near.run(0.06)
-    assert near.links.is_sweeping is is_sweeping
 
 
 @pytest.mark.parametrize("is_link_test", [False, True])
