@@ -65,9 +65,10 @@ DESCRIPTIONS: Final[Mapping[str, str]] = {
         "one with the shortest measured round trip, which needs the behavior `podwire`."
     ),
     "rerouteNodeTraffic": (
-        "Packets for a node's own address take every detour that those for its pods take. By "
-        "default, they take one only where `topology` lacks the link. A node that shares its "
-        "address with the control plane or etcd is excluded. It needs the behavior `podwire`."
+        "Packets for a node's own address take every detour that those for its pods take. With "
+        "`false`, they take one only where `topology` lacks the link. A node that shares its "
+        "address with the control plane or etcd is excluded. The behavior `memberlist` has no "
+        "detours."
     ),
 }
 
@@ -99,7 +100,7 @@ def read_settings(fields: Fields, profile: GossipSettings) -> GossipSettings:
         extensions=fields.choice("behavior", "podwire", ("podwire", "memberlist")) == "podwire",
         flap_hold_down_s=_duration(fields, "flapHoldDown", profile.flap_hold_down_s, 0.0),
         metric=fields.choice("metric", profile.metric, ("hops", "latency")),
-        reroutes_node_traffic=fields.boolean("rerouteNodeTraffic", default=False),
+        reroutes_node_traffic=fields.boolean("rerouteNodeTraffic", profile.reroutes_node_traffic),
     )
     _check_routing_fields(fields, settings, profile)
     _check_probe_timeout(fields, settings)
@@ -110,13 +111,13 @@ def _check_routing_fields(
     fields: Fields, settings: GossipSettings, profile: GossipSettings
 ) -> None:
     """Raise UsageError for a setting of the routing if the behavior has no routing."""
-    changed = {
+    requested = {
         "flapHoldDown": settings.flap_hold_down_s != profile.flap_hold_down_s,
         "metric": settings.metric != profile.metric,
-        "rerouteNodeTraffic": settings.reroutes_node_traffic,
+        "rerouteNodeTraffic": "rerouteNodeTraffic" in fields and settings.reroutes_node_traffic,
     }
-    for name, is_changed in changed.items():
-        if is_changed and not settings.extensions:
+    for name, is_requested in requested.items():
+        if is_requested and not settings.extensions:
             raise UsageError(
                 f"{fields.path(name)}: has no effect with the behavior memberlist, which "
                 "does not route around links; remove one of the two fields"

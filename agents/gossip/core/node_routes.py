@@ -1,7 +1,7 @@
 """Decides which packets for the nodes' own addresses take the detours of the pods' packets.
 
-The node that sends a packet decides whether it takes a detour: always if the declared topology
-lacks the link, and with ``rerouteNodeTraffic`` also if the link is avoided.  A relay does not
+The node that sends a packet decides whether it takes a detour: whenever its pods' packets do, or
+with ``rerouteNodeTraffic: false`` only if the declared topology lacks the link.  A relay does not
 decide again.  It passes the packet along the path, even past a broken link of its own that its own
 packets do not leave.  So packets follow the loop-free paths of the pods, whatever each node's
 setting.
@@ -39,7 +39,7 @@ class NodeRouting(NamedTuple):
     name: str
     unlinked: frozenset[str] = frozenset()
     has_gaps: bool = False
-    reroutes: bool = False
+    reroutes: bool = True
     servers: frozenset[str] = frozenset()
 
     def is_needed(self, *, is_full_mesh: bool) -> bool:

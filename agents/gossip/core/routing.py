@@ -142,6 +142,7 @@ class PodRoutes:
         self._open: set[Prefix] = set()
         # The names of the other nodes, by their addresses.
         self.names: dict[int, str] = {}
+        self._other_nodes: dict[str, NodeIps] | None = None
 
     # -- what changes ------------------------------------------------------------------------------
 
@@ -192,6 +193,8 @@ class PodRoutes:
         for subnet in self._shared.intersection((*before, *after)):
             self._owners[subnet] = self._ranked(self._owners[subnet])
         self._open.update(before, after)
+        if node is None or (ip, node.ip6) != (old_ip, known.ip6):
+            self._other_nodes = None
         if ip != old_ip:
             if self.names.get(old_ip) == name:
                 del self.names[old_ip]
@@ -266,9 +269,16 @@ class PodRoutes:
         routes = map(self._routes.get, self._nodes.get(name, _NO_NODE).subnets)
         return next((each.relay or name for each in routes if each and each.node == name), "")
 
-    def other_nodes(self) -> dict[str, NodeIps]:
-        """Return the addresses of the other nodes that are not gone, by their names."""
-        return {name: NodeIps(ip, self._nodes[name].ip6) for ip, name in self.names.items()}
+    def other_nodes(self) -> Mapping[str, NodeIps]:
+        """Return the addresses of the other nodes that are not gone, by their names.
+
+        The result is the same object until an address changes.
+        """
+        if self._other_nodes is None:
+            self._other_nodes = {
+                name: NodeIps(ip, self._nodes[name].ip6) for ip, name in self.names.items()
+            }
+        return self._other_nodes
 
     def owner_of_tunnel_address(self, address: int) -> str:
         """Return the node whose subnet starts with this address, or "" if there is none."""

@@ -35,6 +35,8 @@ TUNNEL: Final = "tunl0"
 OVERHEAD: Final = 20
 PROTOCOL: Final = "gossip"
 RELAY_CHAIN: Final = "GOSSIP-RELAY"
+# The packet mark that keeps gossip and the tunnels on the direct link; see ``node_traffic``.
+DIRECT_MARK: Final = 0x400
 
 
 class Tunnel:
@@ -62,9 +64,12 @@ class Tunnel:
         return (0, 0) if device is None else (device.tx.packets, device.rx.packets)
 
     def mtu_to(self, node: int) -> int:
-        """Return ``mtu``, or less if the device or the known path to a node is narrower."""
-        device = self._linux.link_table.by_name.get(self.name)
-        mtu = min(self.mtu, self._linux.route_mtu(node) - self.overhead)
+        """Return ``mtu``, or less if the device or the direct path to a node is narrower."""
+        linux, mtu = self._linux, self.mtu
+        # Without the mark, this would be the MTU of the detour to the node's address.
+        if (route := linux.route_output(node, mark=DIRECT_MARK)) and route.dev:
+            mtu = min(mtu, linux.v4.ip.path_mtu(node, route, None) - self.overhead)
+        device = linux.link_table.by_name.get(self.name)
         return mtu if device is None else min(mtu, device.mtu)
 
     def send_raw(self, packet: bytes, node: int) -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.node.dataplane import Dataplane, Tunnel
+from podwire.agents.gossip.node.node_traffic import NodeTraffic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.node_routes import NodeHops
     from podwire.agents.gossip.core.routing import NodeIps, PodRoute
-    from podwire.agents.gossip.node.node_traffic import NodeTraffic
     from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.control.wants import Wants
@@ -23,9 +23,6 @@ class Dataplanes:
 
     def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         self._network = network
-        self._machine = machine
-        # Empty until a node's address first needs a route.
-        self._node_traffic: list[NodeTraffic] = []
         linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
         if 4 in network.ip_families:
             tunnels[4] = Tunnel(linux, machine.nic, machine.config.ip)
@@ -40,6 +37,11 @@ class Dataplanes:
             pods.version: Dataplane(linux, tunnels[pods.version], pods)
             for pods in network.pod_cidrs
         }
+        # Nodes always have an IPv4 address, whose packets VXLAN can carry too.
+        carriers = tunnels if 4 in tunnels else {4: tunnels[6], **tunnels}
+        self._node_traffic = [
+            NodeTraffic(version, tunnel, network, machine) for version, tunnel in carriers.items()
+        ]
 
     def start(self) -> None:
         for plane in self._planes.values():
@@ -69,15 +71,7 @@ class Dataplanes:
             plane.set_subnets(self._of_family(version, subnets))
 
     def route_nodes(self, hops: NodeHops, nodes: Mapping[str, NodeIps]) -> None:
-        """Route the nodes' own addresses.  They always have IPv4, which VXLAN can carry too."""
-        if hops.relayed and not self._node_traffic:
-            from podwire.agents.gossip.node.node_traffic import NodeTraffic
-
-            tunnels = self.tunnels if 4 in self.tunnels else {4: self.tunnels[6], **self.tunnels}
-            self._node_traffic = [
-                NodeTraffic(version, tunnel, self._network, self._machine)
-                for version, tunnel in tunnels.items()
-            ]
+        """Route the nodes' own addresses."""
         for traffic in self._node_traffic:
             traffic.update(hops, nodes)
 

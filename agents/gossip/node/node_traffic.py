@@ -18,7 +18,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.membership import PORT
-from podwire.agents.gossip.node.dataplane import PROTOCOL
+from podwire.agents.gossip.node.dataplane import DIRECT_MARK, PROTOCOL
 from podwire.agents.gossip.settings import GOSSIP
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.wants import (
@@ -49,7 +49,6 @@ RELAY_TABLE: Final = "7947"
 # After the rules that are added without a preference, and before that of the main table.
 FIRST_PREFERENCE: Final = 32000
 # Bits of the packet mark that kube-proxy and the CNI plugin portmap do not use.
-DIRECT_MARK: Final = 0x400
 RELAYED_MARK: Final = 0x800
 SOURCE_MARK: Final = 0x1000
 # The bit by which kube-proxy requests masquerading.

@@ -14,13 +14,11 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.e2e
 
-FILE = "network: {type: gossip, rerouteNodeTraffic: true}\n"
 ADDRESSES = {"node-1": "172.17.4.202", "node-2": "172.17.4.203"}
 WITHIN_S = 60.0
 
 
-def test_a_missing_and_a_cut_link_are_bypassed(home: Path, tmp_path: Path) -> None:
-    (file := tmp_path / "cluster.yaml").write_text(FILE)
+def test_a_missing_and_a_cut_link_are_bypassed(home: Path) -> None:
     cluster = Podwire(home, f"addresses{os.getpid()}")
 
     def is_relayed(node: str, ttl: int) -> bool:
@@ -28,7 +26,7 @@ def test_a_missing_and_a_cut_link_are_bypassed(home: Path, tmp_path: Path) -> No
         return f"ttl={ttl} " in cluster.node("node-0", *ping, check=False).out
 
     options = ("--nodes=4", "--topology=ring", "--no-dns", "--detach", "--with-parent")
-    cluster.podwire("up", str(file), *options)
+    cluster.podwire("up", "--network=gossip", *options)
     try:
         wait_for("one relay leads to node-2", lambda: is_relayed("node-2", 63), within_s=WITHIN_S)
         cluster.podwire("cut", "node-0", "node-1")

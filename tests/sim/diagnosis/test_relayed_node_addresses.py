@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 FAR = "172.17.4.204"
 RING = {"network": "gossip", "topology": "ring"}
-SETTING = "'network.rerouteNodeTraffic: true'"
+SETTING = "'network.rerouteNodeTraffic: false'"
 NODE_PORT = {
     "apiVersion": "v1",
     "kind": "Service",
@@ -133,9 +133,11 @@ def test_the_failure_of_the_far_node_is_the_cause_and_not_the_missing_link() -> 
     podwire.run(main, time="virtual", seed=1)
 
 
-def test_a_trace_across_a_cut_mentions_the_setting() -> None:
+def test_a_trace_across_a_cut_mentions_the_setting_that_prevents_the_detour() -> None:
+    file = {"network": {"type": "gossip", "rerouteNodeTraffic": False}}
+
     async def main() -> None:
-        async with cluster_of({"network": "gossip"}, 4) as cluster, cluster.cut("node-0", "node-3"):
+        async with cluster_of(file, 4) as cluster, cluster.cut("node-0", "node-3"):
             await until_detour(cluster)
             cause = (await traced(cluster)).cause
             assert cause.startswith("The link node-0 ↔ node-3 is cut")
@@ -146,11 +148,9 @@ def test_a_trace_across_a_cut_mentions_the_setting() -> None:
     podwire.run(main, time="virtual", seed=1)
 
 
-def test_with_the_setting_a_deleted_rule_is_the_cause_and_not_the_cut() -> None:
-    file = {"network": {"type": "gossip", "rerouteNodeTraffic": True}}
-
+def test_a_deleted_rule_is_the_cause_and_not_the_cut() -> None:
     async def main() -> None:
-        async with cluster_of(file, 4) as cluster, cluster.cut("node-0", "node-3"):
+        async with cluster_of({"network": "gossip"}, 4) as cluster, cluster.cut("node-0", "node-3"):
             await until_detour(cluster)
             assert "forwards it to node-3" in str(await traced(cluster))
             await cluster.exec("node-0", "ip", "rule", "del", "pref", "32003", check=True)

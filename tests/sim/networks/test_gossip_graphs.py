@@ -64,13 +64,13 @@ def test_a_relay_that_does_not_forward_is_avoided(relay: int) -> None:
     assert_passes(4, [Flow(0, 2)], shape("ring", 4), Change(Kind.STOP_FORWARDING, (relay,)))
 
 
-def test_node_addresses_follow_the_detours_only_with_the_setting() -> None:
+def test_node_addresses_follow_the_detours_unless_that_is_disabled() -> None:
     steps = (Step(flows=(Flow(0, 2),)), Step((shape("line", 3),)))
     case = Case(1, 3, steps, routes_node_addresses=True)
     result = run_case_with_pods(case, ip_family="dual")
     assert not result.failures, describe(result)
-    without_setting = {"network": {"type": "gossip"}}
-    assert run_case_with_pods(case, file=without_setting).criteria == {"lost-packet"}
+    disabled = {"network": {"type": "gossip", "rerouteNodeTraffic": False}}
+    assert run_case_with_pods(case, file=disabled).criteria == {"lost-packet"}
 
 
 def test_an_mtu_black_hole_is_avoided(monkeypatch: pytest.MonkeyPatch) -> None:

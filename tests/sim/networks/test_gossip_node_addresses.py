@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from podwire import Cluster
+from podwire.agents.gossip.core.membership import Membership
 from podwire.emulator.net.addr import bracketed
 from tests.support.builders import SLEEP, pod, service
 
@@ -19,7 +22,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.podwire(time="virtual", seed=1)]
 
 AGNHOST = "registry.k8s.io/e2e-test-images/agnhost:2.47"
 NETSHOOT = "nicolaka/netshoot"
-REROUTING = {"type": "gossip", "rerouteNodeTraffic": True}
+NOT_REROUTING = {"type": "gossip", "rerouteNodeTraffic": False}
 DEADLINE_S = 60
 RECOVERY_S = 0.8
 # After the start-up grace period.
@@ -50,14 +53,29 @@ ACCESS = {
     "hostNetwork pod to hostNetwork pod": ("host-client", "{get}{far}:9090"),
     "node to a Service with a hostNetwork endpoint": ("node-0", "{get}{host}"),
     "far NodePort with an endpoint on a third node": ("node-0", "{get}{far}:30070"),
+    "pod to the far NodePort with the policy Local": ("client", "{get}{far}:30060"),
+    "node to the far NodePort with the policy Local": ("node-0", "{get}{far}:30060"),
+    "pod to LoadBalancer with a hostNetwork endpoint": ("client", "{get}{host_balancer}"),
+    "client to LoadBalancer with a hostNetwork endpoint": ("client-0", "{get}{host_balancer}"),
+    "node to the far hostPort": ("node-0", "{get}{far}:8088"),
+    "ping between the nodes": ("node-0", "ping -c1 -W1 {far_ip}"),
+    "serf query": ("node-0", "serf query -timeout=3s uptime | grep \"Ack from 'node-3'\""),
+    "kubectl exec": ("node-0", "kubectl exec far-client -- hostname | grep far-client"),
+    "kubectl logs": ("node-0", "kubectl logs web | grep 'Started HTTP server'"),
+    "kubectl port-forward": (
+        "node-0",
+        "timeout 5 kubectl port-forward web 7000:8080 & "
+        "until ss -Hltn sport = :7000 | grep -q . || ! kill -0 $!; do sleep 0.1; done; "
+        "{get}127.0.0.1:7000",
+    ),
 }
 
 
-def ring(nodes: int, topology: Any = "ring") -> Cluster:
-    return Cluster(network="gossip", nodes=nodes, topology=topology, dns=False, time="virtual")
+def ring(nodes: int, topology: Any = "ring", network: Any = "gossip") -> Cluster:
+    return Cluster({"network": network}, nodes=nodes, topology=topology, dns=False, time="virtual")
 
 
-def mesh(nodes: int, network: Any = REROUTING, **file: Any) -> Cluster:
+def mesh(nodes: int, network: Any = "gossip", **file: Any) -> Cluster:
     return Cluster({"network": network, **file}, nodes=nodes, dns=False, time="virtual")
 
 
@@ -119,9 +137,11 @@ async def deploy(cluster: Cluster) -> dict[str, str]:
         "metadata": {"name": "shop"},
         "spec": {"rules": [{"host": "shop.test", "http": {"paths": paths}}]},
     }
+    local = {"type": "NodePort", "externalTrafficPolicy": "Local"}
     services = [
         service("web", target_port=8080, node_port=30080, type="LoadBalancer"),
-        service("host", target_port=9090, node_port=30090, type="NodePort"),
+        service("host", target_port=9090, node_port=30090, type="LoadBalancer"),
+        service("local", "web", target_port=8080, node_port=30060, **local),
         service("third", target_port=8080, node_port=30070, type="NodePort"),
         service("headless", "web", port=8080, clusterIP="None"),
     ]
@@ -144,9 +164,11 @@ async def deploy(cluster: Cluster) -> dict[str, str]:
         "web": (await cluster.get("service/web"))["spec"]["clusterIP"],
         "host": (await cluster.get("service/host"))["spec"]["clusterIP"],
         "balancer": await balancer_of("service/web"),
+        "host_balancer": await balancer_of("service/host"),
         "ingress": await balancer_of("ingress/shop"),
     }
     names = {name: bracketed(address) for name, address in addresses.items()}
+    names["far_ip"] = addresses["far"]
     names["get"] = "curl -gfsS -m 2 http://"
 
     async def is_ingress_ready() -> bool:
@@ -163,7 +185,6 @@ async def assert_all_access_works(cluster: Cluster, names: dict[str, str]) -> No
         for kind, (client, command) in ACCESS.items()
     }
     assert {kind: each.stderr for kind, each in results.items() if each.exit_code} == {}
-    assert "Started HTTP server" in await cluster.logs("web")
     for client in ("client", "host-client"):
         seen = await sh(cluster, client, "{get}{far}:9090/clientip".format(**names))
         assert seen.rpartition(":")[0] == names["near"]
@@ -173,30 +194,44 @@ async def assert_all_access_works(cluster: Cluster, names: dict[str, str]) -> No
 
 
 @pytest.mark.parametrize(
-    ("family", "proxy"), [("ipv4", "iptables"), ("ipv6", "iptables"), ("dual", "nftables")]
+    ("shape", "family", "proxy"),
+    [
+        ("ring", "ipv4", "iptables"),
+        ("ring", "ipv6", "iptables"),
+        ("ring", "dual", "nftables"),
+        ("cut", "ipv4", "iptables"),
+        ("cut", "ipv6", "iptables"),
+        ("cut", "dual", "nftables"),
+    ],
 )
-@pytest.mark.thorough("dual-nftables")
-async def test_every_kind_of_access_works_on_a_ring(family: str, proxy: str) -> None:
-    network = {"type": "gossip", "networkPolicies": True}
-    file = {"network": network, "kubeProxy": {"mode": proxy}, "ipFamily": family}
-    async with Cluster(file, nodes=6, clients=1, topology="ring", time="virtual") as cluster:
+@pytest.mark.thorough("*-dual-nftables", "cut-ipv6-iptables")
+async def test_every_kind_of_access_takes_the_detour(shape: str, family: str, proxy: str) -> None:
+    file = {"network": "gossip", "kubeProxy": {"mode": proxy}, "ipFamily": family}
+    layout: dict[str, Any] = {"nodes": 6, "topology": "ring"} if shape == "ring" else {"nodes": 4}
+    async with (
+        Cluster(file, clients=1, time="virtual", **layout) as cluster,
+        contextlib.AsyncExitStack() as faults,
+    ):
         for node in cluster.nodes:
             await sh(cluster, node, STRICT)
-        await assert_all_access_works(cluster, await deploy(cluster))
+        names = await deploy(cluster)
+        if shape == "cut":
+            await faults.enter_async_context(cluster.cut("node-0", "node-3"))
+            await until_detour(cluster, 0, 3)
+        await assert_all_access_works(cluster, names)
         # Machines have an IPv4 address in every cluster.
         assert await pings(cluster, "node-0", "node-3")
-        assert await cluster.diagnose() == []
+        causes = [each.cause.partition(",")[0] for each in await cluster.diagnose()]
+        assert causes == (["The link between node-0 and node-3 is cut"] if shape == "cut" else [])
 
 
-@pytest.mark.parametrize("family", ["ipv4", "ipv6"])
-@pytest.mark.thorough("ipv6")
-async def test_every_kind_of_access_works_across_a_cut_with_the_setting(family: str) -> None:
-    file = {"network": REROUTING, "ipFamily": family}
-    async with Cluster(file, nodes=4, clients=1, time="virtual") as cluster:
-        names = await deploy(cluster)
-        async with cluster.cut("node-0", "node-3"):
-            await until_detour(cluster, 0, 3)
-            await assert_all_access_works(cluster, names)
+async def test_a_cut_that_names_one_node_isolates_it() -> None:
+    async with mesh(3) as cluster, cluster.cut("node-2"):
+        # That is longer than any detour takes, and than the others need to declare it failed.
+        for source, target in (("node-0", "node-2"), ("node-2", "node-1")):
+            address = cluster.node(target).address
+            assert " 0 received" in (await cluster.exec(source, "ping", "-c30", address)).stdout
+        assert await pings(cluster, "node-0", "node-1")
 
 
 async def start_pings(cluster: Cluster, source: str, target: str) -> asyncio.Task[float]:
@@ -224,8 +259,42 @@ async def test_a_flow_to_a_nodes_address_reveals_a_cut(family: str, client: str)
             assert 0 < await flow <= RECOVERY_S
 
 
+async def test_a_flow_that_began_while_its_node_was_failed_reveals_a_cut() -> None:
+    async with mesh(6) as cluster:
+        near, far = cluster.node("node-0"), cluster.node("node-3").address
+        async with cluster.hang("node-3/gossip"):
+            await cluster.until(lambda: near.sessions("node-3"), lambda s: s[0].state == "failed")
+            command = ("ping", "-q", "-w", str(DEADLINE_S), "-i", "0.05", far)
+            flow = asyncio.create_task(cluster.exec("node-0", *command))
+            # The daemon examines the flow's entry in conntrack with its next probe.
+            await asyncio.sleep(2)
+        await asyncio.sleep(DEADLINE_S / 2)
+        async with cluster.cut("node-0", "node-3"):
+            counts = re.search(r"(\d+) packets transmitted, (\d+)", (await flow).stdout)
+        assert counts
+        assert 0 < (int(counts[1]) - int(counts[2])) * 0.05 <= RECOVERY_S
+
+
+async def test_an_idle_cluster_has_no_node_traffic_to_watch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The kubelets and MetalLB's speakers keep sending, which must not make a link look busy."""
+    observed: set[str] = set()
+    async with Cluster(network="gossip", nodes=3, clients=1, time="virtual") as cluster:
+        await cluster.apply([pod("web", "node-1"), service("web", type="LoadBalancer")])
+        await until(lambda: sh(cluster, "node-0", "journalctl -u speaker | grep NodeJoin || true"))
+        await asyncio.sleep(SETTLED_S)
+        monkeypatch.setattr(
+            Membership, "observe_traffic", lambda _, counters, **__: observed.update(counters)
+        )
+        await asyncio.sleep(DEADLINE_S)
+        assert observed == set()
+        await sh(cluster, "node-0", f"ping -c3 {cluster.node('node-2').address}")
+        assert observed == {"node-0", "node-2"}
+
+
 @pytest.mark.parametrize("fault", ["cut 0 1", "cut 1 2", "crash 1"])
-async def test_by_default_a_flow_to_a_far_address_soon_recovers(fault: str) -> None:
+async def test_a_flow_to_a_far_address_soon_recovers(fault: str) -> None:
     kind, *numbers = fault.split()
     async with ring(5) as cluster:
         await asyncio.sleep(SETTLED_S)
@@ -255,24 +324,27 @@ async def test_a_flow_between_node_addresses_does_not_hide_a_blocked_tunnel() ->
         await flow
 
 
-async def test_by_default_only_the_ends_of_a_cut_link_lose_each_other() -> None:
-    async with ring(6) as cluster, cluster.cut("node-1", "node-2"):
+async def test_without_rerouting_only_the_ends_of_a_cut_link_lose_each_other() -> None:
+    async with ring(6, network=NOT_REROUTING) as cluster, cluster.cut("node-1", "node-2"):
         await until_detour(cluster, 1, 2)
         await until_detour(cluster, 0, 2)
         pairs = itertools.combinations(cluster.nodes, 2)
         assert [pair for pair in pairs if not await pings(cluster, *pair)] == [("node-1", "node-2")]
 
 
-async def test_a_relay_passes_packets_around_its_own_cut_link() -> None:
+async def test_without_rerouting_a_relay_passes_packets_around_its_own_cut_link() -> None:
     triangle_with_tail = {"text": "nodes 4\nlink 0 1\nlink 1 2\nlink 1 3\nlink 2 3"}
-    async with ring(4, topology=triangle_with_tail) as cluster, cluster.cut("node-1", "node-3"):
+    async with (
+        ring(4, triangle_with_tail, NOT_REROUTING) as cluster,
+        cluster.cut("node-1", "node-3"),
+    ):
         await until_detour(cluster, 1, 3)
         assert await pings(cluster, "node-0", "node-3")
         assert not await pings(cluster, "node-1", "node-3")
 
 
-async def test_by_default_a_cut_of_a_mesh_installs_nothing() -> None:
-    async with mesh(3, "gossip") as cluster:
+async def test_without_rerouting_a_cut_of_a_mesh_installs_nothing() -> None:
+    async with mesh(3, NOT_REROUTING) as cluster:
         before = await sh(cluster, "node-0", STATE)
         async with cluster.cut("node-0", "node-2"):
             await until_detour(cluster, 0, 2)
@@ -353,7 +425,7 @@ async def test_a_server_at_a_nodes_address_is_not_relayed(shared: str) -> None:
 
 
 async def test_a_relay_without_the_routes_delivers_over_its_direct_link() -> None:
-    """A node without the setting has none."""
+    """In a mesh, a node with ``rerouteNodeTraffic: false`` has none."""
     async with ring(4, topology="line") as cluster:
         await sh(cluster, "node-1", "iptables -t raw -F GOSSIP-NODE-RELAY")
         await sh(cluster, "node-1", "ip rule del pref 32002 && ip rule del pref 32003")

@@ -219,8 +219,8 @@ def _broken_link(loss: Loss, step: Step) -> Finding:
     routing = loss.unused_routing
     if routing and not routing["avoids_faults"] and step["origin"] == DropOrigin.LINK_FAULT:
         consequence += (
-            "; packets for a node's own address take the pods' detour only with "
-            f"'{routing['setting']}: true' in the cluster file"
+            "; packets for a node's own address do not take the pods' detour, because the cluster "
+            f"file has '{routing['setting']}: false'"
         )
     return place.finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), peer, so=consequence)
 

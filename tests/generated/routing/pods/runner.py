@@ -32,10 +32,7 @@ def run_case_with_pods(case: Case, **cluster_options: Any) -> Result:
     """Run and judge a case up to its first join, which virtual time does not support."""
     steps = tuple(itertools.takewhile(lambda step: Kind.JOIN not in step.kinds, case.steps))
     result = Result(replace(case, steps=steps))
-    network: dict[str, object] = {"type": "gossip", "metric": case.metric}
-    if case.routes_node_addresses:
-        network["rerouteNodeTraffic"] = True
-    file = {"network": network}
+    file = {"network": {"type": "gossip", "metric": case.metric}}
     options = {"nodes": case.nodes, "file": file, "control_traffic": "host", "dns": False}
     options |= cluster_options
 

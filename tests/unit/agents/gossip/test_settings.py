@@ -76,6 +76,19 @@ def test_absent_fields_keep_the_values_of_the_profile(profile: str) -> None:
     assert overridden == replace(PROFILES[profile], gossip_members=9)
 
 
+@pytest.mark.parametrize(
+    ("fields", "reroutes"),
+    [
+        ("profile: lan", True),
+        ("rerouteNodeTraffic: true", True),
+        ("rerouteNodeTraffic: false", False),
+        ("behavior: memberlist, rerouteNodeTraffic: false", False),
+    ],
+)
+def test_node_traffic_is_rerouted_unless_that_is_disabled(fields: str, reroutes: bool) -> None:
+    assert read(fields).settings.reroutes_node_traffic is reroutes
+
+
 def test_the_hold_down_reaches_the_links() -> None:
     assert LinkPolicy.of(read("flapHoldDown: 1m").settings).hold_down_s == 60
 
