@@ -58,6 +58,12 @@ class Tunnel:
         """Create the device."""
         self._linux.link_add(self.name, "ipip", mtu=self.mtu)
 
+    @property
+    def is_up(self) -> bool:
+        """True if the device exists and is up."""
+        device = self._linux.link_table.by_name.get(self.name)
+        return device is not None and device.up
+
     def packets(self) -> tuple[int, int]:
         """Return how many packets the device has sent and received."""
         device = self._linux.link_table.by_name.get(self.name)
@@ -117,14 +123,19 @@ class Dataplane:
 
     def repair(self) -> None:
         """Restore the tunnel, its address, the routes and the rules."""
+        self.start()
+        for subnet in self._subnets:
+            self._linux.route_replace(_blackhole(subnet))
+        self.restore_tunnel()
+
+    def restore_tunnel(self) -> None:
+        """Restore what the kernel deletes when the tunnel goes down; it must be up."""
         linux, device = self._linux, self._tunnel.name
-        self._set_up_tunnel()
         present = [each.ip for each in linux.addrs(version=self._version) if each.dev == device]
         if self._subnets and self._subnets[0].network not in present:
             linux.addr_add(device, *Prefix.single(self._subnets[0].network))
         self._tunnel.set_peers(self._wanted.values(), repairs=True)
-        self._rules.install(self._subnets)
-        for route in (*map(_blackhole, self._subnets), *self._routes.values()):
+        for route in self._routes.values():
             linux.route_replace(route)
 
     def wants(self, address_of: Callable[[str], int]) -> Wants:
@@ -191,7 +202,7 @@ class Dataplane:
             linux.route_notes[subnet] = route.note
             gateway = self._tunnel.next_hop(route.gateway)
             made = self._routes[subnet] = _tunnel_route(subnet, self._tunnel.name, gateway)
-            # An administrator may have set the tunnel down or deleted it; ``repair`` restores both.
+            # If the tunnel is down or deleted, the route follows when it is up again.
             with contextlib.suppress(UsageError):
                 linux.route_replace(made)
         elif subnet in self._routes:

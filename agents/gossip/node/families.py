@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.agents.gossip.node.dataplane import Dataplane, Tunnel
 from podwire.agents.gossip.node.node_traffic import NodeTraffic
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -15,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.settings import GossipNetworkSettings
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.addr import Prefix
 
 
@@ -23,6 +27,7 @@ class Dataplanes:
 
     def __init__(self, network: GossipNetworkSettings, machine: Machine) -> None:
         self._network = network
+        self._kernel = machine.kernel
         linux, tunnels = machine.kernel.root, dict[int, Tunnel]()
         if 4 in network.ip_families:
             tunnels[4] = Tunnel(linux, machine.nic, machine.config.ip)
@@ -52,6 +57,37 @@ class Dataplanes:
             plane.repair()
         for traffic in self._node_traffic:
             traffic.repair()
+
+    async def follow_links(self, gate: Gate) -> None:
+        """Restore a tunnel's address and routes whenever it comes up again, until cancelled."""
+        down: set[int] = set()
+        came_up: asyncio.Queue[int] = asyncio.Queue()
+
+        def kernel_changed() -> None:
+            for version, tunnel in self.tunnels.items():
+                if not tunnel.is_up:
+                    down.add(version)
+                elif version in down:
+                    down.remove(version)
+                    came_up.put_nowait(version)
+
+        self._kernel.watchers.append(kernel_changed)
+        try:
+            kernel_changed()
+            while True:
+                version = await came_up.get()
+                await gate.until_open()
+                self._restore_tunnel(version)
+        finally:
+            self._kernel.watchers.remove(kernel_changed)
+
+    def _restore_tunnel(self, version: int) -> None:
+        # The kernel refuses if the device is down again, or if IPv6 is disabled on it.
+        with contextlib.suppress(UsageError):
+            self._planes[version].restore_tunnel()
+        for traffic in self._node_traffic:
+            if traffic.tunnel is self.tunnels[version]:
+                traffic.restore_routes()
 
     def wants(self, address_of: Callable[[str], int]) -> list[Wants]:
         of_pods = [plane.wants(address_of) for plane in self._planes.values()]

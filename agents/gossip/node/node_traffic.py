@@ -48,7 +48,7 @@ OWN_TABLE: Final = "7946"
 RELAY_TABLE: Final = "7947"
 # After the rules that are added without a preference, and before that of the main table.
 FIRST_PREFERENCE: Final = 32000
-# Bits of the packet mark that kube-proxy and the CNI plugin portmap do not use.
+# Neither kube-proxy nor the CNI plugin portmap uses these bits of the mark, or ``DIRECT_MARK``.
 RELAYED_MARK: Final = 0x800
 SOURCE_MARK: Final = 0x1000
 # The bit by which kube-proxy requests masquerading.
@@ -88,7 +88,7 @@ class NodeTraffic:
         self, version: int, tunnel: Tunnel, network: GossipNetworkSettings, machine: Machine
     ) -> None:
         self._version = version
-        self._tunnel = tunnel
+        self.tunnel = tunnel
         self._network = network
         self._config = config = machine.config
         self._linux = machine.kernel.root
@@ -131,6 +131,10 @@ class NodeTraffic:
     def repair(self) -> None:
         """Restore what an administrator has removed."""
         self._install_setup()
+        self.restore_routes()
+
+    def restore_routes(self) -> None:
+        """Restore the routes, which the kernel deletes when the tunnel goes down."""
         self._install_routes([*self._routes])
 
     def wants(self) -> Wants:
@@ -156,8 +160,8 @@ class NodeTraffic:
     def _route(self, address: int, hop: int, table: str) -> Route:
         return Route(
             Prefix.single(address),
-            self._tunnel.name,
-            self._tunnel.next_hop(hop),
+            self.tunnel.name,
+            self.tunnel.next_hop(hop),
             src=self._own_ip,
             protocol=PROTOCOL,
             onlink=True,
@@ -174,7 +178,7 @@ class NodeTraffic:
         return found
 
     def _setup_for(self, nodes: Prefix) -> _Setup:
-        device, first = self._tunnel.name, FIRST_PREFERENCE
+        device, first = self.tunnel.name, FIRST_PREFERENCE
         direct = Rule(first, dst=nodes, mark=DIRECT_MARK, mask=DIRECT_MARK, table="main")
         mark = RELAYED_MARK
         rules = (
@@ -187,7 +191,7 @@ class NodeTraffic:
         return _Setup(rules, tuple(self._chains(nodes)), tuple(self._sysctls()))
 
     def _chains(self, nodes: Prefix) -> Iterator[_Chain]:
-        device = self._tunnel.name
+        device = self.tunnel.name
         if self._version == 4:
             marks = (f"{match} {_set_mark(DIRECT_MARK)}" for match in self._direct_matches())
             yield _Chain("mangle", "OUTPUT", f"-d {nodes}", DIRECT_CHAIN, tuple(marks))
@@ -222,7 +226,7 @@ class NodeTraffic:
         if 4 not in self._network.ip_families:
             yield FORWARDING_OF[4]
         # The reverse path of a relayed packet is in the relay's table.
-        yield f"net.ipv4.conf.{self._tunnel.name}.src_valid_mark", 1
+        yield f"net.ipv4.conf.{self.tunnel.name}.src_valid_mark", 1
         if self._network.settings.reroutes_node_traffic:
             # The probes and ARP requests of a link that recovers arrive beside the detour.
             for nic in self._config.machine.interfaces:
@@ -232,14 +236,14 @@ class NodeTraffic:
 
     def _install_routes(self, routes: Sequence[Route]) -> None:
         for route in routes:
-            # An administrator may have set the tunnel down or deleted it; ``repair`` restores both.
+            # If the tunnel is down or deleted, the route follows when it is up again.
             with contextlib.suppress(UsageError):
                 self._linux.route_replace(route)
 
     def _install_setup(self) -> None:
         linux = self._linux
         # Without the mark, the tunnel would refuse a far end that has a route into the tunnel.
-        if isinstance(device := linux.devices.get(self._tunnel.name), Ipip):
+        if isinstance(device := linux.devices.get(self.tunnel.name), Ipip):
             device.fwmark = DIRECT_MARK if self._setup.rules else 0
         for name, value in self._setup.sysctls:
             if (before := linux.sysctl.read(name, linux.devices)) is not None:

@@ -477,3 +477,58 @@ async def test_the_routes_follow_a_crash_and_a_removal() -> None:
             return removed not in await sh(cluster, "node-0", "ip route show table all")
 
         await until(is_forgotten)
+
+
+async def tunnel_state(cluster: Cluster, device: str) -> list[str]:
+    """Return the addresses, routes, neighbors and FDB entries of a tunnel on node-0."""
+    script = (
+        f"(ip -o addr; ip route show table all; ip -6 route show table all; ip -6 neigh; "
+        f"bridge fdb) | grep {device} || true"
+    )
+    return sorted((await sh(cluster, "node-0", script)).splitlines())
+
+
+@pytest.mark.parametrize(
+    ("family", "device"),
+    [("ipv4", "tunl0"), ("ipv6", "gossip-v6"), ("dual", "tunl0"), ("dual", "gossip-v6")],
+)
+@pytest.mark.thorough("dual-*")
+async def test_the_routes_return_when_a_tunnel_comes_up_again(family: str, device: str) -> None:
+    file = {"network": "gossip", "ipFamily": family}
+    async with Cluster(file, nodes=5, topology="ring", dns=False, time="virtual") as cluster:
+        before = await tunnel_state(cluster, device)
+        assert all(f"table {table}" in str(before) for table in (7946, 7947))
+        await sh(cluster, "node-0", f"ip link set {device} down; ip link set {device} up")
+        async with asyncio.timeout(0.5):
+            await until(lambda: has_tunnel_state(cluster, device, before))
+        assert await pings(cluster, "node-0", "node-2")
+        assert await cluster.diagnose() == []
+
+
+async def has_tunnel_state(cluster: Cluster, device: str, state: list[str]) -> bool:
+    return await tunnel_state(cluster, device) == state
+
+
+@pytest.mark.parametrize(("family", "device"), [("ipv4", "tunl0"), ("ipv6", "gossip-v6")])
+async def test_a_tunnel_stays_down_and_then_gets_the_current_routes(
+    family: str, device: str
+) -> None:
+    async with mesh(4, ipFamily=family) as cluster:
+        await sh(cluster, "node-0", f"ip link set {device} down")
+        async with cluster.cut("node-0", "node-3"):
+            node = cluster.node("node-0")
+            await cluster.until(lambda: node.sessions("node-3"), lambda found: found[0].via)
+            assert "state DOWN" in await sh(cluster, "node-0", f"ip link show {device}")
+            assert not await pings(cluster, "node-0", "node-3")
+            await sh(cluster, "node-0", f"ip link set {device} up")
+            async with asyncio.timeout(2):
+                await until(lambda: pings(cluster, "node-0", "node-3"))
+
+
+async def test_a_hanging_daemon_restores_the_routes_when_it_resumes() -> None:
+    async with mesh(3) as cluster:
+        before = await tunnel_state(cluster, "tunl0")
+        async with cluster.hang("node-0/gossip"):
+            await sh(cluster, "node-0", "ip link set tunl0 down; ip link set tunl0 up; sleep 1")
+            assert "proto gossip" not in str(await tunnel_state(cluster, "tunl0"))
+        await until(lambda: has_tunnel_state(cluster, "tunl0", before))
