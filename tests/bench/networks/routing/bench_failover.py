@@ -1,12 +1,19 @@
-"""How long gossip and the real babeld lose packets when a link or a relay of a ring fails.
+"""How long a TCP connection stalls with gossip and the real babeld when a link or a relay fails.
 
-``python -m tests.bench.networks.routing.bench_failover [--trials N] [--hello SECONDS] [FAULT …]``
+``python -m tests.bench.networks.routing.bench_failover [--trials N] [SCENARIO …]``
 
-Two nodes of a ring of eight exchange echoes through two relays.  Each trial starts new clusters for
-both systems, and the fault moves along the path from one trial to the next.  The outage begins with
-the first lost echo.  babeld's outage grows with the time between its hellos, which is set
-so that it sends as much as gossip on the idle ring.  The table also has their traffic under load.
-The host must be idle: an echo that waits a second for the CPU counts as lost.
+A pod sends 100-byte requests to another, and pauses for 20 ms after each response.  In a mesh of
+eight nodes the pods' nodes have a direct link; on a ring of eight, two relays are between them.
+Each scenario starts a cluster for both systems side by side.  A trial waits until all routes are
+the shortest, injects the fault, and repairs it; the fault moves from one trial to the next.
+The result is the longest wait for a response after the fault.
+TCP's retransmission timer rounds it up to about 0.2, 0.4, 0.8 or 1.6 s.  The table has the median
+and the range of the trials, and the ratio of the medians.
+
+babeld's stall grows with the time between its hellos, which is set so that it sends about as much
+as gossip in the idle cluster.  Control traffic is the mean of what each node's eth0 sends, without
+the pods' packets.  It is measured before the first trial, idle and with the request stream.
+The host must be idle: a wait for the CPU counts as a stall.
 """
 
 from __future__ import annotations
@@ -22,93 +29,175 @@ import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.networks.routing.bench_routing import BABEL, has_babeld, print_header, print_row
-from tests.bench.networks.routing.bench_single_cut import PERIOD_S, WARM_UP_S, time_outage
-from tests.bench.networks.routing.echoes import running_echoes
-from tests.bench.networks.routing.graphs import GRAPHS
+from tests.bench.networks.routing.graphs import GRAPHS, Graph, full_mesh
 from tests.bench.networks.routing.pod_network import PodNetwork, pod_network
-from tests.bench.networks.routing.traffic import control_traffic
+from tests.bench.networks.routing.traffic import control_traffic, mean_control_traffic
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from tests.support.networks.request_stream import RequestStream
+
+MESH: Final = Graph("mesh", 8, full_mesh(range(8)))
 RING: Final = next(graph for graph in GRAPHS if graph.name == "ring")
-PATH: Final = (0, 1, 2, 3)
-RELAYS: Final = PATH[1:-1]
-FAULTS: Final = ("cut", "crash")
-HELLO_S: Final = 0.2
+# Longer than gossip's grace period after its start, and than babeld's history of hellos.
+WARM_UP_S: Final = 10.0
 # For each measurement of traffic: babeld's period of updates.
 COUNT_S: Final = 16.0
+# The stream runs for at least this many responses before the fault, and again after it.
+RESPONSES: Final = 100
+# babeld can take 65 s (see ``bench_routing``), and TCP's next retransmission is at about 105 s.
+RECOVERY_LIMIT_S: Final = 150.0
+# Half of TCP's minimum retransmission timeout.
+MIN_STALL_S: Final = 0.1
 
 
-class Trial(NamedTuple):
-    """Traffic is in bytes per second and node, before the fault and without the echoes."""
+class Scenario(NamedTuple):
+    """``path`` has the nodes from the client to the server; ``hello_s`` is babeld's interval."""
 
-    outage_s: float
+    graph: Graph
+    topology: str | None
+    path: tuple[int, ...]
+    hello_s: float
+    crashes_relay: bool = False
+
+    def path_in(self, trial: int) -> list[int]:
+        """Return a trial's path.
+
+        It moves, because gossip avoids a link that has failed repeatedly.  With crashes it stays,
+        so that the pods at its ends never restart.
+        """
+        offset = 0 if self.crashes_relay else trial
+        return [(node + offset) % self.graph.nodes for node in self.path]
+
+    def distance(self, one: int, other: int) -> int:
+        """Return the number of links on the shortest path between two nodes."""
+        if self.topology is None:
+            return int(one != other)
+        return min((one - other) % self.graph.nodes, (other - one) % self.graph.nodes)
+
+
+SCENARIOS: Final = {
+    "mesh-cut": Scenario(MESH, None, (0, 1), hello_s=0.28),
+    "ring-cut": Scenario(RING, "ring", (0, 1, 2, 3), hello_s=0.2),
+    "ring-crash": Scenario(RING, "ring", (0, 1, 2, 3), hello_s=0.2, crashes_relay=True),
+}
+
+
+class Result(NamedTuple):
+    """There is a stall for each trial; traffic is in bytes per second and node."""
+
+    stalls_s: Sequence[float]
     idle_traffic: float
     loaded_traffic: float
 
 
+async def until_routes_are_shortest(network: PodNetwork, scenario: Scenario) -> None:
+    """Wait until no node takes a detour; after its start, babeld may need two periodic updates."""
+    nodes = range(scenario.graph.nodes)
+
+    async def are_shortest() -> bool:
+        for node in nodes:
+            next_hops = await network.next_hops(node)
+            if len(next_hops) < len(nodes) - 1 or any(
+                scenario.distance(hop, destination) >= scenario.distance(node, destination)
+                for destination, hop in next_hops.items()
+            ):
+                return False
+        return True
+
+    await until(are_shortest, "all routes are the shortest", RECOVERY_LIMIT_S, every_s=1)
+
+
 @contextlib.asynccontextmanager
-async def injected(network: PodNetwork, fault: str, number: int) -> AsyncIterator[None]:
-    """Inject the fault at the position that the trial's number selects."""
-    if fault == "crash":
-        async with network.crash(RELAYS[number % len(RELAYS)]):
+async def injected(network: PodNetwork, scenario: Scenario, trial: int) -> AsyncIterator[None]:
+    """Inject the fault for the duration of a block, at the position that the trial selects."""
+    path = scenario.path_in(trial)
+    if scenario.crashes_relay:
+        relays = path[1:-1]
+        async with network.crash(relays[trial % len(relays)]):
             yield
     else:
-        links = list(itertools.pairwise(PATH))
-        await network.cut([links[number % len(links)]])
+        links = list(itertools.pairwise(path))
+        await network.cut([links[trial % len(links)]])
         yield
+        await network.heal()
 
 
-async def run_trial(system: str, fault: str, number: int, **settings: float) -> Trial:
-    """Start a ring, load the path, and inject the fault."""
-    async with pod_network(system, RING, "ring", **settings) as network:
+async def time_stall(
+    stream: RequestStream, fault: contextlib.AbstractAsyncContextManager[None]
+) -> float:
+    """Inject a fault, and return the longest wait for a response until the stream has recovered."""
+    await stream.wait_for_responses(RESPONSES)
+    # Random, so that the faults do not always meet periodic timers at the same point.
+    await asyncio.sleep(random.random())
+    first = len(stream.latencies_s)
+    async with fault:
+        await stream.wait_for_responses(RESPONSES, RECOVERY_LIMIT_S)
+        stall_s = max(stream.latencies_s[first:])
+    if stall_s < MIN_STALL_S:
+        raise RuntimeError("the stream did not stall; was the fault on its path?")
+    return stall_s
+
+
+async def measure(system: str, scenario: Scenario, trials: int, **settings: float) -> Result:
+    """Start a cluster, count its control traffic, and run the trials."""
+    async with pod_network(system, scenario.graph, scenario.topology, **settings) as network:
         await asyncio.sleep(WARM_UP_S)
+        await until_routes_are_shortest(network, scenario)
         idle = statistics.mean(await control_traffic(network, COUNT_S))
-        async with running_echoes(network, [(PATH[0], PATH[-1])], PERIOD_S) as echoes:
-            # Random, so that the faults do not always meet periodic timers at the same point.
-            rates = await control_traffic(network, COUNT_S + random.random(), echoes, RELAYS)
-            began = asyncio.get_running_loop().time()
-            async with injected(network, fault, number):
-                return Trial(await time_outage(echoes, began), idle, statistics.mean(rates))
+        async with network.requests(scenario.path[0], scenario.path[-1]):
+            loaded = await mean_control_traffic(network, COUNT_S, scenario.path)
+        stalls_s = []
+        for trial in range(trials):
+            await until_routes_are_shortest(network, scenario)
+            client, *_, server = scenario.path_in(trial)
+            async with network.requests(client, server) as stream:
+                stalls_s.append(await time_stall(stream, injected(network, scenario, trial)))
+    return Result(stalls_s, idle, loaded)
 
 
-async def compare(faults: Sequence[str], count: int, hello_s: float) -> None:
-    """Measure both systems side by side, and print a Markdown table."""
-    print_header("Fault", "gossip", "babeld", "gossip / babeld", "Idle B/s per node", "Under load")
-    for fault in faults:
-        pairs = [
-            await asyncio.gather(
-                run_trial("gossip", fault, number),
-                run_trial(BABEL, fault, number, hello=hello_s, update=16, smoothing=0),
-            )
-            for number in range(count)
-        ]
-        medians, spreads, idle, loaded = [], [], [], []
-        for trials in zip(*pairs, strict=True):
-            outages, idle_traffic, loaded_traffic = zip(*trials, strict=True)
-            medians.append(statistics.median(outages))
-            spreads.append(f"{medians[-1]:.2f} s ({min(outages):.2f} to {max(outages):.2f})")
-            idle.append(f"{statistics.mean(idle_traffic):,.0f}")
-            loaded.append(f"{statistics.mean(loaded_traffic):,.0f}")
-        ratio = f"{medians[0] / medians[1]:.2f}"
-        print_row(fault, *spreads, ratio, " and ".join(idle), " and ".join(loaded))
-    print(f"\nbabeld's hellos: every {hello_s} s; load {os.getloadavg()[0]:.1f}")
+async def compare(name: str, trials: int, hello_s: float | None) -> None:
+    """Measure both systems side by side, and print a scenario's row."""
+    scenario = SCENARIOS[name]
+    settings = {"hello": hello_s or scenario.hello_s, "update": 16, "smoothing": 0}
+    async with asyncio.TaskGroup() as group:
+        gossip_run = group.create_task(measure("gossip", scenario, trials))
+        babeld_run = group.create_task(measure(BABEL, scenario, trials, **settings))
+    gossip, babeld = gossip_run.result(), babeld_run.result()
+    print_row(
+        name,
+        _format_stalls(gossip.stalls_s),
+        _format_stalls(babeld.stalls_s),
+        f"{statistics.median(gossip.stalls_s) / statistics.median(babeld.stalls_s):.2f}",
+        f"{gossip.idle_traffic:,.0f} and {babeld.idle_traffic:,.0f}",
+        f"{gossip.loaded_traffic:,.0f} and {babeld.loaded_traffic:,.0f}",
+    )
+
+
+def _format_stalls(stalls_s: Sequence[float]) -> str:
+    return f"{statistics.median(stalls_s):.2f} s ({min(stalls_s):.2f} to {max(stalls_s):.2f})"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("faults", nargs="*", metavar="FAULT", help=" or ".join(FAULTS))
-    parser.add_argument("--trials", type=int, default=5, metavar="N")
-    parser.add_argument("--hello", type=float, default=HELLO_S, metavar="SECONDS")
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
+    parser.add_argument("--trials", type=int, default=3, metavar="N")
+    parser.add_argument("--hello", type=float, metavar="SECONDS", help="babeld's hello interval")
     options = parser.parse_args()
-    if unknown := [fault for fault in options.faults if fault not in FAULTS]:
-        parser.error(f"unknown fault {unknown[0]!r} (known: {', '.join(FAULTS)})")
-    if options.trials < 1 or options.hello <= 0:
+    if unknown := [name for name in options.scenarios if name not in SCENARIOS]:
+        parser.error(f"unknown scenario {unknown[0]!r} (known: {', '.join(SCENARIOS)})")
+    if options.trials < 1 or (options.hello is not None and options.hello <= 0):
         parser.error("--trials and --hello must be positive")
     if not has_babeld():
         sys.exit("babeld is not installed")
-    asyncio.run(compare(options.faults or FAULTS, options.trials, options.hello))
+    print_header(
+        "Scenario", "gossip", "babeld", "gossip / babeld", "Idle B/s per node", "Under load"
+    )
+    for name in options.scenarios or SCENARIOS:
+        asyncio.run(compare(name, options.trials, options.hello))
+    print(f"\nTraffic is gossip's and babeld's; load average {os.getloadavg()[1]:.1f}")
 
 
 if __name__ == "__main__":

@@ -81,12 +81,9 @@ class _Responder(asyncio.DatagramProtocol):
 class Echoes:
     """The echoes so far.  A reply proves that both directions of a pair deliver."""
 
-    def __init__(
-        self, addresses: Sequence[str], pairs: Sequence[tuple[int, int]], period_s: float
-    ) -> None:
+    def __init__(self, addresses: Sequence[str], pairs: Sequence[tuple[int, int]]) -> None:
         self._addresses = addresses
         self._echoes: list[_Echo] = []
-        self._period_s = period_s
         self._retry_window = asyncio.Semaphore(RETRY_WINDOW)
         self.pairs = pairs or list(itertools.combinations(range(len(addresses)), 2))
         # The requests and replies of each node.
@@ -98,9 +95,9 @@ class Echoes:
 
     async def send(self, pair: tuple[int, int], transport: Any) -> None:
         """Send a pair's echoes from the socket of its first node, until cancelled."""
-        await asyncio.sleep(self._period_s * self.pairs.index(pair) / len(self.pairs))
+        await asyncio.sleep(PERIOD_S * self.pairs.index(pair) / len(self.pairs))
         while True:
-            next_at = _now() + self._period_s
+            next_at = _now() + PERIOD_S
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(next_at):
                     await self._until_answered(pair, transport)
@@ -124,24 +121,15 @@ class Echoes:
                 await echo.reply.wait()
         return echo
 
-    async def until_stable(
-        self, since: float, limit_s: float, stable_s: float = STABLE_S
-    ) -> float | None:
+    async def until_stable(self, since: float, limit_s: float) -> float | None:
         """Return the seconds from ``since`` until all pairs deliver, or None after ``limit_s``."""
-        while _now() < since + limit_s + stable_s + TIMEOUT_S:
+        while _now() < since + limit_s + STABLE_S + TIMEOUT_S:
             await asyncio.sleep(RETRY_S)
             decided_until = _now() - TIMEOUT_S
             recovered_at = self._recovered_at(since, decided_until)
-            if recovered_at + stable_s <= decided_until:
+            if recovered_at + STABLE_S <= decided_until:
                 return recovered_at - since
         return None
-
-    def first_loss_at(self, until: float) -> float:
-        """Return when the first lost echo was sent; raise RuntimeError if not before ``until``."""
-        for echo in self._echoes:
-            if not echo.is_answered and echo.sent_at < until:
-                return echo.sent_at
-        raise RuntimeError("no echo was lost; did they use the link that was cut?")
 
     def last_loss_s(self, since: float) -> float:
         """Return the seconds from ``since`` until the last lost echo was sent, or 0 without one."""
@@ -161,10 +149,10 @@ class Echoes:
 
 @contextlib.asynccontextmanager
 async def running_echoes(
-    network: Endpoints, pairs: Sequence[tuple[int, int]] = (), period_s: float = PERIOD_S
+    network: Endpoints, pairs: Sequence[tuple[int, int]] = ()
 ) -> AsyncIterator[Echoes]:
     """Exchange echoes during the block, by default between all pairs."""
-    echoes = Echoes(network.addresses, pairs, period_s)
+    echoes = Echoes(network.addresses, pairs)
     async with contextlib.AsyncExitStack() as stack:
         transports = {}
         for node in sorted(set().union(*echoes.pairs)):

@@ -1,15 +1,18 @@
-"""A Podwire cluster of processes, with pods for the echoes."""
+"""A Podwire cluster of processes, with pods for the echoes and requests."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
 import os
+import re
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import podwire
 from podwire.emulator.base.fault_kinds import KINDS
+from tests.support.networks.request_stream import RequestStream, running_requests
 
 if TYPE_CHECKING:
     import asyncio
@@ -37,9 +40,35 @@ class PodNetwork:
         self, node: int, port: int, factory: Callable[[], asyncio.DatagramProtocol]
     ) -> Any:
         """See ``Endpoints``."""
-        network = self._cluster.network(f"echo-{self._nodes[node]}")
+        network = self._cluster.network(self._pod(node))
         transport, _ = await network.create_datagram_endpoint(factory, (self.addresses[node], port))
         return transport
+
+    def requests(
+        self, client: int, server: int
+    ) -> contextlib.AbstractAsyncContextManager[RequestStream]:
+        """Send TCP requests between the pods of two nodes for the duration of a block."""
+        return running_requests(self._cluster, self._pod(client), self._pod(server))
+
+    async def tunneled_bytes(self, node: int) -> int:
+        """Return the bytes that a node's pod has sent, including the tunnel's headers."""
+        files = [f"/sys/class/net/eth0/statistics/tx_{unit}" for unit in ("bytes", "packets")]
+        output = (await self._cluster.exec(self._pod(node), "cat", *files)).stdout
+        size, packets = map(int, output.split())
+        return size + packets * self.tunnel_bytes
+
+    async def next_hops(self, node: int) -> dict[int, int]:
+        """Return a node's next hop to each other node's pod, if it has a route."""
+        names = [self._name(each) for each in range(len(self._nodes))]
+        nodes = self._cluster._machines.initial_status["nodes"]
+        positions = {each["ip"]: names.index(each["name"]) for each in nodes}
+        routes = (await self._cluster.exec(self._name(node), "ip", "route")).stdout
+        return {
+            destination: positions[gateway]
+            for subnet, gateway in re.findall(r"^(\S+/\d+) via (\S+)", routes, re.MULTILINE)
+            for destination, address in enumerate(self.addresses)
+            if ip_address(address) in ip_network(subnet)
+        }
 
     async def read_file(self, node: int, path: str) -> str:
         """Return a file as a node sees it."""
@@ -66,6 +95,9 @@ class PodNetwork:
         injector = await self._cluster._injector()
         await injector.heal(self._cuts)
         self._cuts = []
+
+    def _pod(self, node: int) -> str:
+        return f"echo-{self._nodes[node]}"
 
     def _name(self, node: int) -> str:
         return f"node-{self._nodes[node]}"
