@@ -101,6 +101,18 @@ def test_large_datagrams_are_rerouted_among_small_flows(ends: tuple[str, str]) -
     podwire.run(main, time="virtual", seed=1)
 
 
+@pytest.mark.parametrize("after_s", [5.0, 5.3, 5.6])
+def test_a_stalled_transfer_is_noticed_beside_an_older_flow(after_s: float) -> None:
+    async def main() -> None:
+        async with started() as scene, scene.cluster.impair("node-0", "node-2", mtu=1400):
+            small = asyncio.create_task(scene.ping("-i", "0.02", "-c", "500"))
+            await asyncio.sleep(after_s)
+            await scene.transfer(4)
+            assert " 0% packet loss" in await small
+
+    podwire.run(main, time="virtual", seed=1)
+
+
 def test_a_black_hole_between_two_relays_is_avoided() -> None:
     async def main() -> None:
         async with started(6, client_node=2, topology="ring") as scene:

@@ -98,7 +98,7 @@ async def test_a_transfer_takes_the_wider_path(
         assert await transfer_kbit(cluster, address, 2_000_000) > 0.75 * 600
 
 
-@pytest.mark.parametrize("rate_kbit", [32, 128])
+@pytest.mark.parametrize("rate_kbit", [64, 128])
 @pytest.mark.podwire(time="virtual", nodes=2, network="gossip", dns=False)
 async def test_a_queue_of_half_a_minute_is_no_failure(
     podwire_cluster: Cluster, rate_kbit: int

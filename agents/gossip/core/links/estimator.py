@@ -210,11 +210,6 @@ class Estimator:
         self._penalty_until = self.probation_until = now + penalty_s
         self.cost = self.cost._replace(is_flapping=is_repeated)
 
-    def forget_outages(self) -> None:
-        """End the penalty and the probation."""
-        self._penalty_until = self.probation_until = -math.inf
-        self.cost = self.cost._replace(is_flapping=False)
-
     # -- time --------------------------------------------------------------------------------------
 
     @property
@@ -227,4 +222,5 @@ class Estimator:
         if now >= self._doubted_at + MEMORY_S:
             self._forget_loss()
         if now >= self.probation_until:
-            self.forget_outages()
+            self._penalty_until = self.probation_until = -math.inf
+            self.cost = self.cost._replace(is_flapping=False)

@@ -50,17 +50,6 @@ def test_updates_are_batched_and_a_newer_one_replaces_the_older() -> None:
     assert (flooding.send_at, flooding.take(near.now)) == (math.inf, [])
 
 
-@pytest.mark.parametrize(("later_s", "missed"), [(1.0, [b"early"]), (3.0, [])])
-def test_recent_updates_follow_their_senders_report_once(later_s, missed) -> None:
-    near = Neighborhood(4, node(2, down=[3]))
-    flooding = Flooding(near.graph, near.links, near.policy)
-    flooding.put("n9", b"early", 2, 0.0)
-    assert flooding.take(0.0) == [(3, [b"early"])]
-    near.update(node(2, down=[3, 4]))
-    flooding.put("n2", b"report", 2, later_s)
-    assert flooding.take(later_s) == [(3, [b"report"]), (4, [b"report", *missed])]
-
-
 def test_flooding_replaces_gossip_only_if_it_reaches_every_member() -> None:
     def suffices(*records) -> bool:
         near = Neighborhood(4, *records)

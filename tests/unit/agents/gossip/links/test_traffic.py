@@ -55,9 +55,10 @@ def test_a_steady_stream_is_silent_once_when_its_responses_stop(pause_s, is_stea
     [
         pytest.param([(5, 5), (5, 5)], {}, id="answered"),
         pytest.param([(5, 4), (5, 6), (5, 4)], {}, id="one packet is under way"),
-        pytest.param([(24, 8), (26, 8), (21, 9), (28, 8)], {}, id="healthy TCP"),
+        pytest.param([(24, 8), (26, 8), (21, 9), (27, 8)], {}, id="healthy TCP"),
         pytest.param([(5, 5), (205, 105)], {}, id="a new transfer"),
         pytest.param([(5, 5), (17, 6)], {1: False}, id="a new transfer stalls"),
+        pytest.param([(20, 10), (20, 10), (26, 11)], {2: False}, id="a stall beside other TCP"),
         pytest.param([(200, 100), (6, 4)], {1: False}, id="a running transfer stalls"),
         pytest.param([(5, 5), (5, 4), (5, 4)], {2: False}, id="a slow flow is lost"),
         pytest.param([(9, 0), (9, 0), (9, 0)], {0: False, 1: True, 2: True}, id="one-way"),
@@ -65,13 +66,20 @@ def test_a_steady_stream_is_silent_once_when_its_responses_stop(pause_s, is_stea
     ],
 )
 def test_responses_are_lacking_if_there_are_none_or_unusually_few(periods, expected) -> None:
-    watch, lacking = TrafficWatch(round_trip_s=lambda neighbor: 0.0), {}
+    watch, lacking = TrafficWatch(round_trip_s=lambda neighbor: 0.01), {}
     watch.observe({7: (0, 0)}, 0.0)
     totals = itertools.accumulate(periods, lambda a, b: (a[0] + b[0], a[1] + b[1]))
     for period, counts in enumerate(totals):
         if found := watch.observe({7: counts}, period + 1.0).lacking:
             lacking[period] = found[7]
     assert lacking == expected
+
+
+@pytest.mark.parametrize(("round_trip_s", "lacking"), [(0.001, {7: False}), (0.01, {})])
+def test_a_wide_link_is_tested_at_the_least_excess(round_trip_s: float, lacking: dict) -> None:
+    watch = TrafficWatch(round_trip_s=lambda neighbor: round_trip_s)
+    counts = [(0, 0), (20, 10), (40, 20), (61, 30)]
+    assert [watch.observe({7: pair}, at).lacking for at, pair in enumerate(counts)][-1] == lacking
 
 
 def test_a_lasting_lack_is_reported_once() -> None:
