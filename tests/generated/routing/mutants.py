@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.gossip.core.links import estimator, link, sizes
+from podwire.agents.gossip.core.links import estimator, sizes
 from podwire.agents.gossip.core.links.accusations import Accusations
-from podwire.agents.gossip.core.links.monitor import LinkMonitor
 from podwire.agents.gossip.core.links.sizes import SizeMonitor
+from podwire.agents.gossip.core.links.states import TRANSITIONS, Event, State
 
 if TYPE_CHECKING:
     import pytest
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 def delay_failover(patch: pytest.MonkeyPatch) -> None:
     """Treat the silence of a relay like that of any neighbor, which waits for SWIM's verdict."""
-    patch.setattr(link, "HURRIED_SHARE", 1.0)
-    patch.setattr(LinkMonitor, "_is_urgent", lambda *_: False)
+    for state in (State.UP, State.WITHHELD):
+        patch.delitem(TRANSITIONS[state], Event.URGENCY)
     patch.setattr(Accusations, "links_reported", lambda *_: None)
 
 
