@@ -392,8 +392,6 @@ class Membership:
                 self._table.alive(message, now, by_itself=message.ip == ip)
                 if is_idle:
                     self._put_off_gossip(now)
-                if self._router is not None:
-                    self._router.accusations.notify_if_failed(message, ip)
             case Suspect() | Dead() if (
                 self._router and self._router.accusations.is_from_isolated_node(message, ip)
             ):

@@ -34,7 +34,7 @@ class Dataplanes:
         if 6 in network.ip_families:
             from podwire.agents.gossip.node.vxlan_tunnel import VxlanTunnel
 
-            tunnels[6] = VxlanTunnel(machine)
+            tunnels[6] = VxlanTunnel(machine, network.ip_families)
         self.tunnels: Mapping[int, Tunnel] = tunnels
         # Pods get the smallest MTU of the tunnels.
         self.mtu = min(tunnel.mtu for tunnel in tunnels.values())

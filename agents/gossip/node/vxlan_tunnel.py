@@ -20,7 +20,7 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV6
 from podwire.emulator.net.wire.ipv6 import link_local
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from podwire.agents.gossip.core.routing import PodRoute
     from podwire.agents.pod_network import Machine
@@ -38,9 +38,10 @@ class VxlanTunnel(Tunnel):
     name = "gossip-v6"
     overhead = 50
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, families: Collection[int]) -> None:
         super().__init__(machine.kernel.root, machine.nic, machine.config.ip)
         self._machine = machine
+        self._families = families
         self.vxlan = VNI, machine.config.pod_network.ports.vxlan
         self.counters = VxlanCounters(self._linux.netfilter.conntrack, self._own_ip, self.vxlan[1])
         self._peers: set[int] = set()
@@ -59,6 +60,10 @@ class VxlanTunnel(Tunnel):
             srcport=machine.vxlan_source_ports,
         )
         self._linux.sysctl[f"net.ipv6.conf.{self.name}.accept_dad"] = 0
+        if 4 not in self._families:
+            # The counters come from conntrack, which ignores IPv4 until a rule needs it.
+            rule = f"-A OUTPUT -p udp --dport {self.vxlan[1]} -m conntrack --ctstate NEW"
+            self._linux.netfilter.of(4).restore(f"*mangle\n{rule}\nCOMMIT\n")
 
     def send_raw(self, packet: bytes, node: int) -> None:
         device = self._linux.link_table.by_name.get(self.name)

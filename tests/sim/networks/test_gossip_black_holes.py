@@ -113,6 +113,20 @@ def test_a_stalled_transfer_is_noticed_beside_an_older_flow(after_s: float) -> N
     podwire.run(main, time="virtual", seed=1)
 
 
+def test_a_black_hole_under_a_one_way_flow_is_found_by_a_routine_test() -> None:
+    async def main() -> None:
+        async with started() as scene:
+            rule = "FORWARD", "-p", "icmp", "-j", "DROP"
+            await scene.cluster.exec("node-2", "iptables", "-I", *rule)
+            flow = asyncio.create_task(scene.ping("-i", "0.1", "-c", "200", "-s", "1450"))
+            assert await scene.watch(10) == {False}
+            async with scene.cluster.impair("node-0", "node-2", mtu=1400):
+                assert await scene.watch(9) == {False, True}
+            await flow
+
+    podwire.run(main, time="virtual", seed=1)
+
+
 def test_a_black_hole_between_two_relays_is_avoided() -> None:
     async def main() -> None:
         async with started(6, client_node=2, topology="ring") as scene:

@@ -32,9 +32,9 @@ def now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def shaped(shape: str, nodes: int) -> pytest.MarkDecorator:
+def shaped(shape: str, nodes: int, **options: str) -> pytest.MarkDecorator:
     file = {"network": {"type": "gossip"}, "topology": {"shape": shape}}
-    return pytest.mark.podwire(time="virtual", nodes=nodes, file=file, dns=False)
+    return pytest.mark.podwire(time="virtual", nodes=nodes, file=file, dns=False, **options)
 
 
 @contextlib.asynccontextmanager
@@ -71,6 +71,12 @@ async def longest_wait_s(
     ("fault", "limit_s"),
     [
         pytest.param(lambda c: c.cut("node-0", "node-2"), 0.25, marks=shaped("mesh", 4), id="mesh"),
+        pytest.param(
+            lambda c: c.cut("node-0", "node-2"),
+            0.25,
+            marks=shaped("mesh", 4, ip_family="ipv6"),
+            id="IPv6",
+        ),
         pytest.param(lambda c: c.cut("node-1", "node-2"), 0.45, marks=shaped("ring", 6), id="ring"),
         pytest.param(lambda c: c.crash("node-1"), 0.45, marks=shaped("ring", 6), id="relay"),
     ],

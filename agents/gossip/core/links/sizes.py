@@ -14,7 +14,6 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.gossip.core.links.estimator import PROBATION_S
 from podwire.agents.gossip.core.links.link import Route
 
 if TYPE_CHECKING:
@@ -49,7 +48,6 @@ class _SizeTest:
     pinged_at: float = -math.inf
     # The acks of small pings since the last ack of a full-sized one.
     small_acks: int = 0
-    recovered_at: float = -math.inf
     # By how much the last two acks were late.  The lesser counts, as a stall can explain the other.
     transmissions_s: tuple[float, ...] = ()
     # When each unanswered ping was sent, and whether it is full-sized, by sequence number.
@@ -124,15 +122,10 @@ class SizeMonitor:
         if is_full_sized:
             test.small_acks = 0
             test.pings.clear()
-            if had_failed:
-                test.recovered_at = now
         elif not had_failed:
             test.small_acks += 1
             if not test.has_failed:
                 test.due_at = test.pinged_at + self._policy.retry_s * self._policy.patience
-            elif now - test.recovered_at < PROBATION_S:
-                # A full queue can drop only large packets too, and drains during each detour.
-                test.due_at += self._policy.hold_down_s
         self.has_changes = self.has_changes or test.has_failed != had_failed
         self._due_at = min(self._due_at, test.timer)
 

@@ -60,16 +60,6 @@ def test_only_a_node_without_any_path_is_ignored_when_it_accuses_a_third() -> No
     assert (is_ignored(3, "n1"), is_ignored(3, "n3")) == (False, False)
 
 
-def test_the_sender_of_a_failed_node_s_record_learns_of_the_failure() -> None:
-    view = View(4, node(2, DEAD, incarnation=3))
-    view.accusations.notify_if_failed(alive(node(3)), 4)
-    view.accusations.notify_if_failed(alive(node(2))._replace(node="successor"), 4)
-    view.accusations.notify_if_failed(alive(node(2)), 99)
-    assert view.replies() == []
-    view.accusations.notify_if_failed(alive(node(2)), 4)
-    assert view.replies() == [(4, Suspect(3, "n2", "n1"))]
-
-
 @pytest.mark.parametrize("is_full_mesh", [True, False])
 def test_an_outdated_suspicion_is_corrected_by_others_only_while_a_link_is_broken(
     is_full_mesh,
@@ -97,6 +87,17 @@ def test_a_node_may_have_died_if_its_clean_link_is_reported_as_down(lossy, avoid
     view.accusations.links_reported(2, report(lossy=lossy), 0.0)
     assert view.accusations.avoided_relays(2.5) == (avoided, 2.6)
     assert view.accusations.avoided_relays(2.6) == (set(), math.inf)
+
+
+def test_any_number_of_verdicts_is_fresh_until_their_node_has_added_none_for_a_while() -> None:
+    view = View(9, node(2, down=range(3, 9)))
+    view.accusations.links_reported(2, report(down=[3]), 0.0)
+    view.update(node(2, down=range(3, 10)))
+    view.accusations.links_reported(2, report(down=range(3, 9)), 1.0)
+    view.accusations.avoided_relays(3.5)
+    assert view.accusations.earlier_verdicts() == {2: {3}}
+    view.accusations.avoided_relays(3.6)
+    assert view.accusations.earlier_verdicts() == {}
 
 
 def test_suspected_neighbors_are_pinged_after_an_interval_and_then_twice_in_each() -> None:

@@ -108,7 +108,7 @@ def test_paths_follow_the_reports_and_vanish_with_them() -> None:
     assert [graph.relays_to(number) for number in (2, 3, 4, 5)] == [[], [2], [2, 3], []]
     assert (graph.nodes_behind(2), graph.nodes_behind(3)) == ([3], [])
     assert graph.last_resort_hops == {}
-    graph.compute_paths(fresh={(5, 4)})
+    graph.compute_paths(earlier={5: frozenset([1, 2, 3])})
     assert (graph.cut_off, graph.last_resort_hops) == ({5}, {5: 2})
 
     for number in (1, 2, 5):

@@ -71,21 +71,6 @@ def test_a_black_hole_stays_until_a_full_sized_ping_is_answered() -> None:
     assert near.sizes.get_timer() == math.inf
 
 
-def test_a_black_hole_that_returns_with_the_traffic_is_held_down() -> None:
-    near = with_black_hole()
-    near.black_holes.clear()
-    near.run(5)
-    assert not near.sizes.black_holes()
-    near.black_holes.add(TUNNEL)
-    near.sizes.responses_are_missing(2, 4, near.now, is_usual=False)
-    near.run(2)
-    near.black_holes.clear()
-    near.run(near.policy.hold_down_s)
-    assert near.sizes.black_holes() == {2}
-    near.run(2)
-    assert not near.sizes.black_holes()
-
-
 def test_a_working_tunnel_of_the_other_family_does_not_clear_a_black_hole() -> None:
     near = with_black_hole()
     near.sizes.responses_are_missing(2, 6, near.now, is_usual=False)

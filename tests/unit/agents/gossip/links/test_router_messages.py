@@ -18,7 +18,6 @@ from podwire.agents.gossip.core.streams import PushPull, emit_stream
 from tests.support.networks.gossip_links import graph_of
 from tests.support.networks.gossip_values import (
     ALIVE,
-    DEAD,
     SUSPECT,
     alive,
     deliver,
@@ -227,16 +226,13 @@ def test_a_suspect_is_notified_at_the_start_and_with_each_later_ping(buddy_syste
     assert tests == [(1.0, 3, notice), (1.5, 3, notice)]
 
 
-def test_an_outdated_accusation_and_the_record_of_a_failed_node_are_answered() -> None:
+def test_an_outdated_accusation_is_answered() -> None:
     own = Node(3)
-    own.receive(Suspect(1, "n1", "n2"), Suspect(1, "n3", "n2"))
-    own.silent.add(3)
+    own.receive(Suspect(1, "n1", "n2"))
     own.run(5)
-    assert own.member.member("n3").state is DEAD
     own.sent.clear()
-    own.receive(Suspect(1, "n1", "n2"), alive(node(3)))
+    own.receive(Suspect(1, "n1", "n2"))
     assert own.recipients_of(alive(own.member.own)) == [2]
-    assert own.recipients_of(Suspect(1, "n3", "n1")) == [2]
 
 
 def test_a_departure_and_an_agent_s_death_are_believed_immediately() -> None:
