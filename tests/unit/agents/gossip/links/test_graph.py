@@ -107,15 +107,21 @@ def test_paths_follow_the_reports_and_vanish_with_them() -> None:
     assert (graph.next_hops, graph.cut_off, graph.has_paths) == ({3: 2, 4: 2}, {5}, True)
     assert [graph.relays_to(number) for number in (2, 3, 4, 5)] == [[], [2], [2, 3], []]
     assert (graph.nodes_behind(2), graph.nodes_behind(3)) == ([3], [])
-    assert graph.last_resort_hops == {}
-    graph.compute_paths(earlier={5: frozenset([1, 2, 3])})
-    assert (graph.cut_off, graph.last_resort_hops) == ({5}, {5: 2})
+    # Only one end of each of the links 1-3 and 3-5 reports it as down.
+    assert graph.last_resort_hops == {5: 3}
 
     for number in (1, 2, 5):
         graph.update(f"n{number}", node(number))
     graph.compute_paths()
     assert (graph.next_hops, graph.cut_off, graph.last_resort_hops) == ({}, set(), {})
     assert (graph.relays_to(4), graph.nodes_behind(2), graph.has_paths) == ([], [], False)
+
+
+def test_a_link_that_both_ends_report_is_a_last_resort_only_while_a_verdict_is_fresh() -> None:
+    graph = graph_of(3, node(1, down=[3]), node(2, down=[3]), node(3, down=[1, 2]))
+    assert (graph.cut_off, graph.last_resort_hops) == ({3}, {})
+    graph.compute_paths(earlier={2: frozenset(), 3: frozenset([1])})
+    assert (graph.cut_off, graph.last_resort_hops) == ({3}, {3: 2})
 
 
 def test_an_avoided_relay_is_used_only_if_there_is_no_other() -> None:

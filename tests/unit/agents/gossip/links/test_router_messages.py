@@ -378,16 +378,14 @@ def test_after_a_stall_all_suspects_get_more_time_while_a_link_is_broken(
     assert suspicion.until - suspicion.since == pytest.approx(4 + extra_s)
 
 
-def test_the_only_relay_stays_in_use_while_the_report_of_its_link_is_fresh() -> None:
+def test_the_only_relay_stays_in_use_while_just_one_end_reports_its_link_as_down() -> None:
     own = Node(3)
     own.silent.add(3)
     own.learn(3, down=[1])
     own.run(4)
     own.learn(2, down=[1])
-    own.run(2.5)
+    own.run(0.5)
     assert own.member.next_hops == {"n3": "n2"}
-    own.run(0.2)
-    assert own.member.next_hops == {}
 
 
 def test_a_detour_ends_with_the_last_report_of_a_problem() -> None:
