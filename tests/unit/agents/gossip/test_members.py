@@ -158,6 +158,12 @@ def test_a_suspect_is_declared_dead_at_its_deadline() -> None:
     assert members.outputs() == ([event], [Dead(3, "n2", "n1")])
 
 
+def test_a_member_that_the_sender_has_only_assumed_is_not_added() -> None:
+    table = Members().table
+    table.merge([record(2)._replace(incarnation=0, meta=b""), record(3)], 0.0)
+    assert table.names() == ["n1", "n3"]
+
+
 def test_suspects_get_ten_more_seconds_while_refutations_are_late() -> None:
     table = Members(record(2, SUSPECT)).table
     assert table.get_timer() == 4
