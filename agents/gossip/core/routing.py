@@ -288,6 +288,12 @@ class PodRoutes:
         return next((name for name, own in self._ipv6.items() if own.network == address), "")
 
     @property
+    def subnets_of_others(self) -> frozenset[Prefix]:
+        """The subnets that other nodes claim."""
+        alone = (self._own_name,)
+        return frozenset(subnet for subnet, owners in self._owners.items() if owners != alone)
+
+    @property
     def has_conflicts(self) -> bool:
         """True if any subnet has several claimants."""
         return bool(self._shared)

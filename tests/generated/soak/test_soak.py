@@ -133,6 +133,18 @@ def test_weave_reclaims_the_ranges_of_a_node_that_was_removed_during_a_partition
 
 
 @pytest.mark.slow
+def test_a_hung_gossip_daemon_does_not_take_a_subnet_that_it_would_cede_at_once() -> None:
+    steps = (
+        SoakStep(0, 20 * SECOND, "hang", ("node-2/gossip",)),
+        SoakStep(SECOND, 0, "remove", ("node-1",), (("force", True),)),
+        SoakStep(5 * SECOND, SECOND, "fill", ("node-2",), (("pods", 22), ("end", "keep"))),
+    )
+    result = runner.run_sequence("gossip", 0, steps)
+    assert sum("node-2" in line and "claiming 10.9.0.4/30" in line for line in result.log) == 1
+    assert result.violations == []
+
+
+@pytest.mark.slow
 def test_a_calico_node_that_reaches_the_api_server_late_registers_again() -> None:
     steps = (
         SoakStep(0, 0, "remove", ("node-2",), (("force", True),)),
