@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.resource import Resource
     from podwire.etcd.client import EtcdClient
 
@@ -144,6 +145,15 @@ class Calico(CalicoNetworkSettings):
         # Without ipipMode, nodes in racks would peer with their routers instead.
         reflected = {**blocks, "nodeToNodeMesh": False, "ipipMode": "Always"}
         return {cls.name: blocks, "reflectors": reflected}
+
+    async def mark_supplied(self, etcd: EtcdClient, env: RoleEnv) -> None:
+        """Let the supplied pools give way to a manifest's, although 0.6.0 did not mark them."""
+        from podwire.agents.calico.node.own_pools import mark_supplied
+        from podwire.agents.calico.resource_client import ResourceClient
+        from podwire.agents.calico.store.datastore import EtcdDatastore
+
+        if self.has_default_pools:
+            await mark_supplied(ResourceClient(EtcdDatastore(etcd), env.clock, env.rng), self.pools)
 
     async def remembers_node(self, etcd: EtcdClient, name: str) -> bool:
         """Whether Calico's Node still exists."""

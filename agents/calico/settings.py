@@ -79,6 +79,9 @@ class CalicoNetworkSettings(Network):
     default_pod_cidr: ClassVar[str] = "192.168.0.0/16"
     families: ClassVar[tuple[int, ...]] = (4, 6)
     expiry_field: ClassVar[str] = "holdTime"
+    stored_state: ClassVar[str] = (
+        "Calico's resources are created from it only once; edit them with 'podwire calicoctl'"
+    )
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range of the first IPPool of each IP family.",
         "blockSize": "The prefix length of the nodes' IPv4 address blocks. IPv6 blocks are /122.",
@@ -260,6 +263,19 @@ class CalicoNetworkSettings(Network):
             autodetection=self.autodetection or ("" if dual is None else "kubernetes-internal-ip"),
             as_per_rack=True,
         )
+
+    def stored_fields(self) -> Mapping[str, object]:
+        """Those of the first pools, the BGPConfiguration, the IPReservation and the IPAMConfig."""
+        return {
+            "blockSize": self.block_size,
+            "vxlanMode": self.vxlan_mode,
+            "ipipMode": self.ipip_mode,
+            "natOutgoing": self.nat_outgoing,
+            "asNumber": self.as_number,
+            "nodeToNodeMesh": self.mesh,
+            "reservedCIDRs": [*self.reserved],
+            "maxBlocksPerHost": self.max_blocks,
+        }
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if a pool has fewer blocks than the cluster has nodes."""

@@ -119,6 +119,17 @@ def _unused_reservation(ip: int) -> bytes:
     return json.dumps({"PublicIP": format_ip(ip)}, separators=(",", ":")).encode()
 
 
+async def enable_families(client: EtcdClient, dual: Mapping[str, object]) -> None:
+    """Add the other IP family of ``dual`` to a stored configuration, whose other fields stay."""
+    for kv in (await client.get(CONFIG_KEY)).kvs:
+        # flanneld reports a configuration that is no JSON object.
+        with contextlib.suppress(ValueError, TypeError):
+            merged = {**dual, **json.loads(kv.value), "EnableIPv6": True}
+            merged.pop("EnableIPv4", None)
+            document = json.dumps(merged, separators=(",", ":")).encode()
+            await client.put_at(CONFIG_KEY, document, kv.mod_revision)
+
+
 async def release_leases(client: EtcdClient, ip: int) -> None:
     """Release the leases of a stopped node, so that other nodes delete their routes to it.
 

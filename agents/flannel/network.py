@@ -79,6 +79,12 @@ class Flannel(FlannelNetworkSettings):
 
         return system_pod(self.configuration, self.iface, has_policies=self.network_policies)
 
+    async def add_family(self, etcd: EtcdClient) -> None:
+        """Enable it in flannel's configuration."""
+        from podwire.agents.flannel.control_plane import enable_families
+
+        await enable_families(etcd, self.configuration)
+
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Release the node's lease, which would otherwise keep its routes for up to 24 hours."""
         from podwire.agents.flannel.control_plane import release_leases

@@ -89,6 +89,7 @@ class FlannelNetworkSettings(added_policies.NetworkWithAddedPolicies):
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
     families: ClassVar[tuple[int, ...]] = (4, 6)
     expiry_field: ClassVar[str] = "leaseDuration"
+    stored_state: ClassVar[str] = "flannel keeps its configuration and its leases in etcd"
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": (
             "The range from which each node leases a subnet, /28 or larger. The IPv6 default is "
@@ -201,6 +202,11 @@ class FlannelNetworkSettings(added_policies.NetworkWithAddedPolicies):
         """Return the subnets that are kept for the node with these addresses."""
         found = [subnet for ip, subnet in self.reservations if ip in addresses]
         return [*found, *filter(None, map(self.subnet6_of, found))]
+
+    def stored_fields(self) -> Mapping[str, object]:
+        """Those that the control plane writes to etcd once."""
+        reservations = {format_ip(ip): str(subnet) for ip, subnet in self.reservations}
+        return {"subnetLen": self.subnet_len, "backend": self.backend, "reservations": reservations}
 
     def check_nodes(self, names: Collection[str]) -> None:
         """Raise UsageError if ``publicIP`` names another node."""

@@ -107,6 +107,10 @@ class GossipNetworkSettings(added_policies.NetworkWithAddedPolicies):
         length = max(64, self.pod_cidr6.length + self.subnet_len - self.pod_cidr.length)
         return same_number(subnet, self.pod_cidr, self.pod_cidr6, length)
 
+    def stored_fields(self) -> Mapping[str, object]:
+        """The length of the subnets that the nodes have."""
+        return {"subnetLen": self.subnet_len}
+
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if there are fewer subnets than nodes."""
         require_subnets(self.pod_cidr, self.subnet_len, nodes, what="subnets", field="subnetLen")

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network.manifests import ManifestKind
     from podwire.agents.pod_network.node import Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.graphs.graph import Graph
     from podwire.emulator.net.wire.messages import MessageParser
@@ -140,6 +141,8 @@ class Network:
     account: ClassVar[str] = "pod-network"
     # What users apply with ``installNetwork: false``; only built-in networks have one so far.
     manifest: ClassVar[UpstreamManifest | None] = None
+    # Why a stored cluster refuses another ``podCIDR``, or other ``stored_fields``.
+    stored_state: ClassVar[str] = "the nodes keep the addresses that they have claimed"
     # What editors show for the fields that ``read`` reads (``podwire schema``), by name.  The name
     # of a field in a nested mapping is dotted: ``bfd.interval``.
     field_descriptions: ClassVar[Mapping[str, str]] = MappingProxyType({})
@@ -170,6 +173,13 @@ class Network:
         This is called after ``read``, and only if ``families`` contains 6.
         """
         return replace(self, pod_cidr6=pod_cidr6, ip_families=ip_families)
+
+    def stored_fields(self) -> Mapping[str, object]:
+        """Return the fields besides ``podCIDR`` that a restart cannot apply, with JSON values.
+
+        They are those from which state is created once, in etcd or on the nodes' disks.
+        """
+        return {}
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if the network cannot fit this many nodes; see ``require_subnets``."""
@@ -292,6 +302,12 @@ class Network:
     def system_pod(self) -> SystemPod | None:
         """Describe the DaemonSet that runs ``units`` with ``systemPods: true``; None for none."""
         return None
+
+    async def mark_supplied(self, etcd: EtcdClient, env: RoleEnv) -> None:
+        """Mark what a release without a cluster record has supplied, with ``systemPods: true``."""
+
+    async def add_family(self, etcd: EtcdClient) -> None:
+        """Add the second IP family to the stored state, before the nodes restart with it."""
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Delete a node's keys from etcd after ``podwire nodes remove`` has stopped it.

@@ -36,7 +36,6 @@ class RoutedNetwork(Network):
     protocol_view = "Routing protocol", Path(__file__).with_name("protocol.yaml")
 
     subnet_len: int = 24
-    # A stopped cluster can resume with other values.
     settings: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     @classmethod
@@ -44,6 +43,10 @@ class RoutedNetwork(Network):
         """Read ``subnetLen``, and the protocol's own settings."""
         settings = {name: _setting(fields, name, value) for name, value in cls.defaults.items()}
         return cls(pod_cidr, fields.number("subnetLen", 24, pod_cidr.length, 30), settings)
+
+    def stored_fields(self) -> Mapping[str, object]:
+        """The length of the subnets that the nodes have."""
+        return {"subnetLen": self.subnet_len}
 
     def check_capacity(self, nodes: int) -> None:
         """Require one subnet for each node."""

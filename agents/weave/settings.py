@@ -73,6 +73,10 @@ class WeaveNetworkSettings(Network):
         seed = None if fields.get("seed", None) is None else fields.number("seed", 0, 0)
         return cls(pod_cidr, password, mtu, joining, seed)
 
+    def stored_fields(self) -> Mapping[str, object]:
+        """How the first ring was created, which the nodes keep on their disks."""
+        return {"joining": self.joining}
+
     def check_graph(self, graph: Graph) -> None:
         """See ``NetworkSettings``."""
         if unreachable := graph.unreachable_from(first := graph.name_of(0)):

@@ -337,6 +337,7 @@ async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:
 
 async def _lock_etcd(plan: ClusterPlan) -> None:
     """Take the lock for the control plane, before a node can write to another cluster's etcd."""
+    from podwire.cluster.components.cluster_record import check_record, read_cluster_record
     from podwire.cluster.components.control_plane_lock import (
         ControlPlaneLock,
         holder_of,
@@ -350,6 +351,12 @@ async def _lock_etcd(plan: ClusterPlan) -> None:
             await reject_foreign_data(client)
             lock = ControlPlaneLock(client, holder_of(plan), logging.getLogger(__name__))
             holder = await lock.try_acquire()
+            if holder is None:
+                try:
+                    check_record(await read_cluster_record(client), plan.spec)
+                except UsageError:
+                    await lock.release()
+                    raise
     except EtcdError as error:
         raise UsageError(f"{where} cannot be used: {error.message}") from None
     if holder is not None:

@@ -14,9 +14,9 @@ from podwire.agents.calico.ipam.core.pools import pool_of_block
 from podwire.agents.calico.node.startup import default_pool
 from podwire.agents.calico.resource_client import POOL_DISABLE_WAIT_S
 from podwire.agents.calico.resources.errors import DoesNotExistError, UpdateConflictError
-from podwire.agents.calico.resources.kinds import spec_of
+from podwire.agents.calico.resources.kinds import name_of, spec_of
 from podwire.agents.calico.resources.net import read_cidr, read_ip, version_of
-from podwire.agents.calico.resources.supplied_pools import is_supplied, unmarked
+from podwire.agents.calico.resources.supplied_pools import is_supplied, unmarked, with_mark_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -59,6 +59,17 @@ async def replace_supplied(
             # After a conflict, another node has replaced it, or the user has edited it.
             with contextlib.suppress(UpdateConflictError, DoesNotExistError):
                 await resources.exchange(pool, successor(pool, wanted, present))
+
+
+async def mark_supplied(resources: ResourceClient, supplied: Sequence[FirstPool]) -> None:
+    """Mark the stored pools that still equal those that the cluster was supplied with."""
+    originals = {name_of(each): each for each in map(default_pool, supplied)}
+    for pool in await resources.list("IPPool"):
+        if (original := originals.get(name_of(pool))) is not None and not is_supplied(pool):
+            new = with_mark_of(original, pool)
+            if is_supplied(new):
+                with contextlib.suppress(UpdateConflictError, DoesNotExistError):
+                    await resources.exchange(pool, new)
 
 
 async def leave_old_blocks(node: str, resources: ResourceClient, ipam: Ipam) -> list[str]:

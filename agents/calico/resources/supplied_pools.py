@@ -21,6 +21,12 @@ def marked(pool: Resource) -> Resource:
     return {**pool, "metadata": {**pool["metadata"], "annotations": {SUPPLIED: _digest(pool)}}}
 
 
+def with_mark_of(supplied: Resource, pool: Resource) -> Resource:
+    """Return a pool with the mark of another one, which is valid if their specs are equal."""
+    annotations = {**(pool["metadata"].get("annotations") or {}), SUPPLIED: _digest(supplied)}
+    return {**pool, "metadata": {**pool["metadata"], "annotations": annotations}}
+
+
 def unmarked(pool: Resource) -> Resource:
     """Return a supplied pool as the user's."""
     metadata = dict(pool["metadata"])

@@ -13,6 +13,7 @@ cluster's directory (``foreground.py``).  These parts make that possible:
   whose own host address changes restarts in place.
 - ``cluster/state/start_records.py`` records how each component was started, and its heartbeat.
   ``cluster/client/outages.py`` derives causes and remedies from both.
+- ``refusals.py`` rejects settings that the stored cluster cannot resume with.
 - ``file_watch.py`` notices edits of the cluster file and the network file.
   ``cluster/client/edits.py`` derives the command that applies them.
 - ``etcd_port.py`` moves etcd from a taken default port, and leads the control plane there.

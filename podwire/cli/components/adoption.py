@@ -16,9 +16,10 @@ from podwire.cli.components.cluster_options import (
     given_settings,
     is_stored_file,
     plan_with,
-    request_with,
+    spec_with,
 )
 from podwire.cli.components.etcd_access import PASSWORD_VARIABLE
+from podwire.cli.components.refusals import check_restart
 from podwire.cli.lifecycle.up import read_file
 from podwire.cluster.client.other_version import with_remedy
 from podwire.cluster.client.status import RESPONSE_TIMEOUT_S
@@ -30,7 +31,7 @@ from podwire.cluster.spec.shared_settings import (
 )
 from podwire.cluster.state.directory import ClusterDirectory
 from podwire.cluster.state.home import cluster_directory
-from podwire.cluster.state.settings_file import last_settings, read_settings
+from podwire.cluster.state.settings_file import last_settings, read_settings, stored_values
 from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
@@ -38,6 +39,7 @@ from podwire.emulator.host.control.client import ServerClient
 
 if TYPE_CHECKING:
     import logging
+    from collections.abc import Iterator
 
     from podwire.cluster.spec.plan import ClusterPlan
 
@@ -166,10 +168,7 @@ class Adoption:
 
     def _adopted(self) -> SharedSettings:
         plane = self._stored or DEFAULT_SETTINGS
-        given = self._given
-        if not _can_join(given, plane, is_open=self._is_open):
-            given = _without_unapplied_edit(given, plane)
-        settings = given.adopting(plane)
+        settings = next(self._usable(plane)).adopting(plane)
         access = settings.etcd_access
         if access.user and access != self._given.etcd_access:
             in_file = stated_text(settings.text, "etcd", "password") or ""
@@ -181,20 +180,32 @@ class Adoption:
                 )
         return settings._replace(etcd_access=access)
 
+    def _usable(self, plane: SharedSettings) -> Iterator[SharedSettings]:
+        """Yield the node's options, with as much of an edited cluster file as it can use."""
+        given = self._given
+        if given.text == plane.text or not is_stored_file(given.file, plane):
+            yield given
+        # The control plane's options override the network in the file, also after an edit of nodes.
+        overridden = given._replace(
+            network=given.network or plane.network, ip_family=given.ip_family or plane.ip_family
+        )
+        for candidate in (given, overridden) if _differ_only_in_nodes(given, plane) else (given,):
+            settings = candidate.adopting(plane)
+            with contextlib.suppress(UsageError):
+                spec = spec_with(self._name, settings, is_open=self._is_open)
+                check_restart(stored_values(self._directory), spec)
+                if not settings.contradiction(plane):
+                    yield candidate
+        yield given._replace(file=None, text=None, topology=None)
+
     def _plan(self) -> ClusterPlan:
         try:
-            plan = plan_with(self._name, self.settings, is_open=self._is_open)
+            return plan_with(self._name, self.settings, is_open=self._is_open)
         except UsageError:
             # The fields of an adopted cluster file may not exist in another network.
             if self._stored and (contradiction := self.settings.contradiction(self._stored)):
                 raise UsageError(contradiction) from None
             raise
-        if plan.spec.fabric is not None:
-            raise UsageError(
-                "racks, routers and links are not emulated for separately started nodes; start "
-                "this cluster with 'podwire up'"
-            )
-        return plan
 
     async def _is_plane_running(self) -> bool:
         """Return whether the control plane responds; raises if it has another version."""
@@ -238,32 +249,10 @@ def _given_to_node(args: argparse.Namespace) -> tuple[str, SharedSettings]:
         return name, given
 
 
-def _can_join(given: SharedSettings, plane: SharedSettings, *, is_open: bool | None) -> bool:
-    """Return whether a node can use its file, although the control plane has other content."""
-    if given.text == plane.text or not is_stored_file(given.file, plane):
-        return True
-    try:
-        settings = given.adopting(plane)
-        request_with(None, settings, is_open=is_open).spec()
-    except UsageError:
-        return False
-    return not settings.contradiction(plane)
-
-
-def _without_unapplied_edit(given: SharedSettings, plane: SharedSettings) -> SharedSettings:
-    """Omit the node's file, whose last edit the control plane has not applied.
-
-    An edit of only ``nodes`` is kept: a new entry concerns only its node, which can use it at once.
-    """
-    with contextlib.suppress(UsageError):
-        ours, theirs = (parse_cluster_file(each.text) for each in (given, plane))
-        if ours.pop("nodes", None) != theirs.pop("nodes", None) and ours == theirs:
-            request_with(None, plane._replace(text=given.text), is_open=None).spec()
-            return given._replace(
-                network=given.network or plane.network,
-                ip_family=given.ip_family or plane.ip_family,
-            )
-    return given._replace(file=None, text=None, topology=None)
+def _differ_only_in_nodes(given: SharedSettings, plane: SharedSettings) -> bool:
+    """A new entry concerns only its node, which can use it before the control plane does."""
+    ours, theirs = ({**parse_cluster_file(each.text), "nodes": None} for each in (given, plane))
+    return ours == theirs
 
 
 def _network_of(settings: SharedSettings) -> tuple[object, ...]:

@@ -146,10 +146,21 @@ def request_with(name: str | None, settings: SharedSettings, *, is_open: bool | 
     )
 
 
+def spec_with(name: str | None, settings: SharedSettings, *, is_open: bool | None) -> ClusterSpec:
+    """Return a cluster whose components can run separately; raises UsageError."""
+    spec = request_with(name, settings, is_open=is_open).spec()
+    if spec.fabric is not None:
+        raise UsageError(
+            "racks, routers and links are not emulated for separately started nodes; start "
+            "this cluster with 'podwire up'"
+        )
+    return spec
+
+
 def plan_with(name: str, settings: SharedSettings, *, is_open: bool | None) -> ClusterPlan:
     """Return the plan of a cluster whose components are started one by one; writes nothing."""
     with name_file_in_errors(settings.file):
-        spec = request_with(name, settings, is_open=is_open).spec()
+        spec = spec_with(name, settings, is_open=is_open)
     _reject_real_control_plane(spec.name)
     if spec.image_source:
         require_linux("a cluster with real images")

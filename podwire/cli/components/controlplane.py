@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import errno
+import functools
 import os
 import socket
 from typing import TYPE_CHECKING, Any
@@ -20,9 +21,8 @@ from podwire.cli.components.recorder import wait_for_network
 from podwire.cli.components.resumption import Resumption
 from podwire.cluster.client.status import reject_other_version
 from podwire.cluster.spec.free_ports import choose_ports
-from podwire.cluster.spec.resumed_settings import lock_label
 from podwire.cluster.state.directory import ClusterDirectory
-from podwire.cluster.state.settings_file import last_settings, write_settings
+from podwire.cluster.state.settings_file import copy_record, last_settings, write_settings
 from podwire.cluster.supervisor.status_document import (
     control_plane_fields,
     ip6_field,
@@ -71,7 +71,7 @@ def run(args: argparse.Namespace) -> int:
         async def component(env: RoleEnv, switch: FaultSwitch) -> None:
             nonlocal plan, config
             if config is None:
-                await resumption.settle(env.log)
+                await resumption.settle(env.log, is_alone=not _is_running(plan))
                 plan = dataclasses.replace(resumption.plan, sockets=plan.sockets)
                 plan, settings = _with_ports(plan, resumption.settings, has_others=has_others)
                 config = _prepare(plan, settings, listen_host)
@@ -82,7 +82,8 @@ def run(args: argparse.Namespace) -> int:
                 watch.cancel()
 
         async def restart_on_request(env: RoleEnv, switch: FaultSwitch) -> None:
-            reason = await watch_files(files_of(args, resumption.settings), plan, switch, env.log)
+            files = files_of(args, resumption.settings, plan.directory)
+            reason = await watch_files(files, plan, switch, env.log)
             env.log.warning("%s; restarting", reason)
             switch.restart(() if args.file else _kept_file(resumption.settings))
 
@@ -107,6 +108,7 @@ def _with_ports(
 
 def _prepare(plan: ClusterPlan, settings: SharedSettings, listen_host: str) -> ControlPlaneConfig:
     """Write the settings and the credentials, and return the control plane's configuration."""
+    from podwire.cluster.components.cluster_record import RecordKeeper
     from podwire.cluster.components.control_plane_process import (
         controlplane_config,
         with_dns_spread,
@@ -120,12 +122,12 @@ def _prepare(plan: ClusterPlan, settings: SharedSettings, listen_host: str) -> C
         write_settings(plan, settings)
     credentials = write_credentials(plan)
     config = with_dns_spread(controlplane_config(plan, credentials, with_feeds), plan)
-    holder = dataclasses.replace(config.holder, network=lock_label(settings))
+    record = RecordKeeper(plan.spec, functools.partial(copy_record, plan.directory))
     apiserver = dataclasses.replace(config.apiserver, listen_host=listen_host)
     print(f"kubeconfig: {plan.kubeconfig}", flush=True)
     if credentials.ca_expired_at is not None:
         print(renewal_note(credentials.ca_expired_at), flush=True)
-    return dataclasses.replace(config, holder=holder, apiserver=apiserver)
+    return dataclasses.replace(config, record=record, apiserver=apiserver)
 
 
 def _is_running(plan: ClusterPlan) -> bool:

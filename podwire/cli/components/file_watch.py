@@ -13,19 +13,21 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
-from podwire.cli.components.cluster_options import network_option, request_with
+from podwire.cli.components.cluster_options import network_option, spec_with
+from podwire.cli.components.refusals import check_restart
 from podwire.cluster.client.edits import RESTART_SIGNAL, describe_edits
 from podwire.cluster.spec.cluster_file import parse_cluster_file, stated_text
 from podwire.cluster.spec.request import topology_option
-from podwire.cluster.spec.resumed_settings import changes_primary_family
 from podwire.cluster.spec.shared_settings import stated_network
 from podwire.cluster.spec.topology_field import with_file
+from podwire.cluster.state.settings_file import stored_values
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import decode_text, read_bytes
 
 if TYPE_CHECKING:
     import argparse
     import logging
+    from pathlib import Path
 
     from podwire.cli.components.fault_switch import FaultSwitch
     from podwire.cluster.spec.plan import ClusterPlan
@@ -131,11 +133,16 @@ class ClusterFile(WatchedFile):
     kind = "cluster file"
 
     def __init__(
-        self, args: argparse.Namespace, used: SharedSettings, network: NetworkSource | None
+        self,
+        args: argparse.Namespace,
+        used: SharedSettings,
+        directory: Path,
+        network: NetworkSource | None,
     ) -> None:
         super().__init__(str(used.file))
         self._args = args
         self._used = used
+        self._directory = directory
         self._network = network
 
     def _is_equivalent(self, content: bytes) -> bool:
@@ -158,10 +165,9 @@ class ClusterFile(WatchedFile):
             ip_family=args.ip_family or family or used.ip_family,
             topology=topology or used.topology,
         )
-        if changes_primary_family(used, settings):
-            raise UsageError("ipFamily: the Services keep their addresses; start a new cluster")
         if self._network is None or self._network.is_untouched():
-            request_with(args.cluster, settings, is_open=args.is_open).spec()
+            spec = spec_with(self._directory.name, settings, is_open=args.is_open)
+            check_restart(stored_values(self._directory), spec)
         if network and network != settings.network:
             return f"{network_option()} overrides its network.type"
         if family and family != settings.ip_family:
@@ -169,14 +175,14 @@ class ClusterFile(WatchedFile):
         return ""
 
 
-def files_of(args: argparse.Namespace, used: SharedSettings) -> list[WatchedFile]:
+def files_of(args: argparse.Namespace, used: SharedSettings, directory: Path) -> list[WatchedFile]:
     """Return the files of some settings, except pipes and those that only another host has."""
     network = None
     if isinstance(used.network, networks.NetworkFile):
         network = NetworkSource(used.network)
     files: list[WatchedFile] = [network] if network else []
     if used.file and os.path.isfile(os.path.realpath(used.file)):
-        files.append(ClusterFile(args, used, network))
+        files.append(ClusterFile(args, used, directory, network))
     return files
 
 

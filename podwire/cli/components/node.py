@@ -140,7 +140,8 @@ async def _serve(
     from podwire.cluster.components.separate_node import SeparateNode
 
     await adoption.settle(args.wait, env.log)
-    plan, files = adoption.plan, files_of(args, adoption.settings)
+    plan = adoption.plan
+    files = files_of(args, adoption.settings, plan.directory)
     if _underlay(plan, args.underlay) != request.host:
         restart(f"the route to the API server at {plan.api_host} has another source address")
     separate = SeparateNode(plan, request, registry)

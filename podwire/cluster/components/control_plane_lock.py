@@ -17,7 +17,7 @@ import json
 import logging
 import os
 import socket
-from dataclasses import asdict, field, replace
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.cluster.state.contents import LOCK_ID
@@ -40,7 +40,7 @@ PREFIX: Final = b"/registry/podwire/lock/"
 HOLDER: Final = PREFIX + b"holder"
 PROBE: Final = PREFIX + b"probe"
 # Every control plane creates this object.  A real one stores it as protobuf, with this prefix.
-_FIRST_OBJECT: Final = b"/registry/namespaces/default"
+FIRST_OBJECT: Final = b"/registry/namespaces/default"
 _PROTOBUF: Final = b"k8s\0"
 PROBE_INTERVAL_S: Final = 1.0
 # Counted in responses of etcd, not in seconds: without etcd, the holder cannot respond either.
@@ -63,22 +63,20 @@ class Holder:
     has_left: bool = False
     # The version of a real control plane; "" for the built-in one.
     kubernetes: str = ""
-    # The options for the pod network of a separately started control plane.
-    network: str = field(default="", compare=False)
 
     def encode(self) -> bytes:
         return json.dumps(asdict(self)).encode()
 
     @classmethod
     def decode(cls, value: bytes) -> Holder:
-        """Read a stored value, which may lack the last two fields."""
+        """Read a stored value, which may lack the last field."""
         try:
             found = json.loads(value)
             text = "".join(filter(str.isprintable, found["description"]))
             version = found.get("kubernetes", "")
             if version and not VERSION.fullmatch(version):
                 raise ValueError(version)
-            return cls(found["id"], text, found["has_left"], version, found.get("network", ""))
+            return cls(found["id"], text, found["has_left"], version)
         except ValueError, KeyError, TypeError:
             return cls("", "an unknown control plane")
 
@@ -100,17 +98,9 @@ def holder_of(plan: ClusterPlan) -> Holder:
     return Holder(" ".join(parts), description, kubernetes=plan.kubernetes_version)
 
 
-async def stored_network(client: EtcdClient) -> str:
-    """Return the last holder's ``network``, or "" if etcd has no cluster; raises EtcdError."""
-    holders = (await client.get(HOLDER)).kvs
-    if not holders or not (await client.get(_FIRST_OBJECT)).kvs:
-        return ""
-    return str(Holder.decode(holders[0].value).network)
-
-
 async def reject_foreign_data(client: EtcdClient) -> None:
     """Raise UsageError if a kube-apiserver that Podwire did not start has objects in this etcd."""
-    found = (await client.get(_FIRST_OBJECT)).kvs
+    found = (await client.get(FIRST_OBJECT)).kvs
     if found and found[0].value.startswith(_PROTOBUF) and not (await client.get(HOLDER)).kvs:
         raise UsageError(
             "etcd has the data of a kube-apiserver that Podwire did not start; use an empty etcd"
@@ -238,7 +228,7 @@ class ControlPlaneLock:
         """Raise UsageError if etcd has objects that this control plane cannot open."""
         # The data that early releases stored has no lock.
         skew = find_skew(BUILT_IN if last is None else last.kubernetes, self._own.kubernetes)
-        if skew is not None and (await self._client.get(_FIRST_OBJECT)).kvs:
+        if skew is not None and (await self._client.get(FIRST_OBJECT)).kvs:
             raise UsageError(
                 f"etcd {skew.reason}; run 'podwire up' {skew.remedy}, or use an empty etcd"
             )

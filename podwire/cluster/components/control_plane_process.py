@@ -72,11 +72,13 @@ async def run(
     gc.disable()
     import_code()
     from podwire.cluster.components import controlplane
+    from podwire.cluster.components.cluster_record import RecordKeeper
 
     gc.freeze()
     gc.set_threshold(COLLECT_AFTER)
     gc.enable()
     config = controlplane_config(plan, Credentials.read(plan.pki), dashboard)
+    config = dataclasses.replace(config, record=RecordKeeper(plan.spec))
     await controlplane.run_controlplane(config, env, listener, local)
 
 

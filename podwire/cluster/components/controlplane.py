@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, DaemonEnv
+    from podwire.cluster.components.cluster_record import RecordKeeper
     from podwire.cluster.components.control_plane_lock import Holder
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.host.role import RoleEnv
@@ -60,6 +61,8 @@ class ControlPlaneConfig:
     system_pods: tuple[SystemPod, ...] = ()
     admin: KubeConfig | None = None
     holder: Holder = field(kw_only=True)
+    # None in virtual time, where a cluster never starts with other settings.
+    record: RecordKeeper | None = field(default=None, kw_only=True)
     balancer_mode: str = "l2"
     topology: Callable[[], Topology | None] = lambda: None
     controller_names: tuple[str, ...] = CONTROLLERS
@@ -82,7 +85,12 @@ async def run_controlplane(
     """
     api = config.apiserver
     async with fenced_access(
-        api.etcd_endpoints, api.etcd_access, config.holder, env, is_embedded=api.etcd_is_ours
+        api.etcd_endpoints,
+        api.etcd_access,
+        config.holder,
+        config.record,
+        env,
+        is_embedded=api.etcd_is_ours,
     ) as access:
         await _run(with_etcd_access(config, access), env, listener, local, inside or InsideAccess())
 

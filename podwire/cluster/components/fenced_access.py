@@ -1,4 +1,7 @@
-"""Gives a control plane an access to etcd that is valid only while it holds the lock."""
+"""Gives a control plane an access to etcd that is valid only while it holds the lock.
+
+The holder of the lock also keeps the cluster's record.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from podwire.etcd.client.fence import fenced
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from podwire.cluster.components.cluster_record import RecordKeeper
     from podwire.cluster.components.control_plane_lock import Holder
     from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.core.access import EtcdAccess
@@ -21,7 +25,13 @@ if TYPE_CHECKING:
 
 @contextlib.asynccontextmanager
 async def fenced_access(
-    endpoints: Sequence[str], access: EtcdAccess, holder: Holder, env: RoleEnv, *, is_embedded: bool
+    endpoints: Sequence[str],
+    access: EtcdAccess,
+    holder: Holder,
+    record: RecordKeeper | None,
+    env: RoleEnv,
+    *,
+    is_embedded: bool,
 ) -> AsyncIterator[EtcdAccess]:
     """Run the body with the lock in etcd, and with an access whose writes compare it."""
     async with EtcdClient(
@@ -32,5 +42,8 @@ async def fenced_access(
     ) as client:
         lock = ControlPlaneLock(client, holder, env.log)
         # An embedded etcd stops with its cluster.
-        async with lock.held(releases=not is_embedded):
+        async with (
+            lock.held(releases=not is_embedded),
+            contextlib.nullcontext() if record is None else record.kept(client, env),
+        ):
             yield fenced(access, lock)

@@ -3,6 +3,7 @@
 Every field has a default, and unknown fields are errors.  To add a field, give ``ClusterSpec``
 an attribute, read it through ``Fields`` and describe it in ``field_descriptions.py``; ``make
 generate`` then adds it to the JSON Schema and the reference.  Its flag goes into ``options.py``.
+If stored state depends on it, ``stored_settings.py`` must list it.
 """
 
 from __future__ import annotations
@@ -87,9 +88,9 @@ _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 NODE_NAMES: Final = ("hostname", "address")
 
 
-def _fixed(path: str) -> dict[str, str]:
-    """Mark an attribute in which a resumed cluster cannot differ; messages call it ``path``."""
-    return {"fixed": path}
+def _named(path: str) -> dict[str, str]:
+    """Give an attribute the ``path`` of its field, for messages."""
+    return {"path": path}
 
 
 @value_class
@@ -97,28 +98,28 @@ class ClusterSpec:
     """A validated cluster file; addresses are integers, ``node_ports`` is inclusive."""
 
     name: str
-    network: Network = field(metadata=_fixed("network"))
-    service_cidr: Prefix = field(metadata=_fixed("serviceCIDR"))
-    node_ports: tuple[int, int] = field(metadata=_fixed("nodePortRange"))
-    node_network: Prefix = field(metadata=_fixed("nodeNetwork.cidr"))
-    gateway: int = field(metadata=_fixed("nodeNetwork.gateway"))
-    control_plane_ip: int = field(metadata=_fixed("controlPlane.ip"))
-    etcd_ip: int = field(metadata=_fixed("etcd.ip"))
-    etcd_endpoints: tuple[str, ...] = field(metadata=_fixed("etcd.endpoints"))
-    nodes: tuple[NodeSpec, ...] = field(metadata=_fixed("nodes"))
-    docker_bridge: Address | None = field(default=None, metadata=_fixed("dockerBridge"))
+    network: Network = field(metadata=_named("network"))
+    service_cidr: Prefix = field(metadata=_named("serviceCIDR"))
+    node_ports: tuple[int, int] = field(metadata=_named("nodePortRange"))
+    node_network: Prefix = field(metadata=_named("nodeNetwork.cidr"))
+    gateway: int = field(metadata=_named("nodeNetwork.gateway"))
+    control_plane_ip: int = field(metadata=_named("controlPlane.ip"))
+    etcd_ip: int = field(metadata=_named("etcd.ip"))
+    etcd_endpoints: tuple[str, ...] = field(metadata=_named("etcd.endpoints"))
+    nodes: tuple[NodeSpec, ...] = field(metadata=_named("nodes"))
+    docker_bridge: Address | None = field(default=None, metadata=_named("dockerBridge"))
     etcd_access: EtcdAccess = NO_ACCESS
     # Requests to the API server and etcd and BGP sessions take the emulated network.
-    emulates_control: bool = field(default=False, metadata=_fixed("controlTraffic"))
+    emulates_control: bool = field(default=False, metadata=_named("controlTraffic"))
     # Other users of the host can use servers without credentials, such as etcd.
     is_open: bool = False
     # Cluster DNS is installed; names outside the cluster are resolved by the host.
     dns: bool = True
     external_dns: bool | tuple[str, int] = False
-    era: Era = field(default=MODERN, metadata=_fixed("era"))
+    era: Era = field(default=MODERN, metadata=_named("era"))
     # What Kubernetes calls its nodes, one of NODE_NAMES.
-    node_names: str = field(default="hostname", metadata=_fixed("nodeNames"))
-    timings: Timings = field(default=DEFAULT_TIMINGS, metadata=_fixed("timings"))
+    node_names: str = field(default="hostname", metadata=_named("nodeNames"))
+    timings: Timings = field(default=DEFAULT_TIMINGS, metadata=_named("timings"))
     # False: a binding gives every authenticated user all permissions.
     rbac: bool = True
     # Neither the file nor an option sets ``rbac``, so a cluster that was stored without stays so.
@@ -132,44 +133,42 @@ class ClusterSpec:
     host_paths: tuple[str, ...] = ()
     # What kube-proxy programs on nodes.
     proxy_mode: Mode = "iptables"
-    addons: Addons = field(default=DEFAULT_ADDONS, metadata=_fixed("addons"))
-    # Not fixed: the zone of each node is part of ``nodes``, and the delay can change.
+    addons: Addons = field(default=DEFAULT_ADDONS, metadata=_named("addons"))
     zones: Zones = NO_ZONES
     # Machines outside the cluster, on the nodes' segment.
     clients: tuple[NodeSpec, ...] = ()
     # kube-proxy and the network's daemons run as DaemonSets.
-    system_pods: bool = field(default=False, metadata=_fixed("systemPods"))
+    system_pods: bool = field(default=False, metadata=_named("systemPods"))
     # Containers whose image is unavailable run a stand-in.
     has_stand_ins: bool = False
     # Other machines can join; ``nodes`` are this machine's, and there may be none.
-    spans_machines: bool = field(default=False, metadata=_fixed("--listen"))
+    spans_machines: bool = field(default=False, metadata=_named("--listen"))
     # None if all machines share one segment.  Otherwise ``node_network`` is the management network,
-    # which has only the gateway and the servers.  Parts of it are fixed: see state/retention.py.
+    # which has only the gateway and the servers.
     fabric: Fabric | None = None
     routers: tuple[NodeSpec, ...] = ()
     # How the addresses of ``balancer_pool`` are announced: "l2" or "bgp".
     balancer_mode: str = "l2"
     # The IP versions of pods and Services, primary first.  Machines always have IPv4, too.  Without
     # 4, ``service_cidr`` is unused; without 6, the following fields are unset.
-    families: tuple[int, ...] = field(default=(4,), metadata=_fixed("ipFamily"))
-    service_cidr6: Prefix | None = field(default=None, metadata=_fixed("serviceCIDR"))
-    node_network6: Prefix | None = field(default=None, metadata=_fixed("nodeNetwork.cidr"))
-    gateway6: int = field(default=0, metadata=_fixed("nodeNetwork.gateway"))
+    families: tuple[int, ...] = field(default=(4,), metadata=_named("ipFamily"))
+    service_cidr6: Prefix | None = field(default=None, metadata=_named("serviceCIDR"))
+    node_network6: Prefix | None = field(default=None, metadata=_named("nodeNetwork.cidr"))
+    gateway6: int = field(default=0, metadata=_named("nodeNetwork.gateway"))
     balancer_pool6: Prefix | None = None
-    kubelet: KubeletSettings = field(default=DEFAULT_KUBELET, metadata=_fixed("kubelet"))
+    kubelet: KubeletSettings = field(default=DEFAULT_KUBELET, metadata=_named("kubelet"))
     # The API server's port in the emulated network; 0 for the one that it has on the host.
-    control_plane_port: int = field(default=0, metadata=_fixed("controlPlane.port"))
+    control_plane_port: int = field(default=0, metadata=_named("controlPlane.port"))
     # Pods and Services may have addresses of ``node_network``.
-    shares_node_network: bool = field(default=False, metadata=_fixed("nodeNetwork.shared"))
+    shares_node_network: bool = field(default=False, metadata=_named("nodeNetwork.shared"))
     # Where the search for the clients' addresses begins; 0 for the usual place.
     first_client: int = 0
     # The absolute directory with the programs of a real control plane; "" for the built-in one.
-    # Not fixed: the directory can move, although the kind of control plane cannot change.
     kubernetes: str = ""
     # The links between nodes, also those of removed ones; None if every pair has one.
-    graph: Graph | None = field(default=None, metadata=_fixed("topology"))
+    graph: Graph | None = field(default=None, metadata=_named("topology"))
     # If False, the user applies the pod network's manifest.
-    installs_network: bool = field(default=True, metadata=_fixed("installNetwork"))
+    installs_network: bool = field(default=True, metadata=_named("installNetwork"))
 
     @property
     def ip_family(self) -> str:

@@ -5,11 +5,17 @@ The module is pure; ``stored.py`` reads the files.
 
 from __future__ import annotations
 
-import dataclasses
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.cluster.spec.names import MAX_NAME
+from podwire.cluster.spec.restart_decision import Decision, decide, values_of
+from podwire.cluster.spec.stored_settings import (
+    IP_FAMILY,
+    NETWORK,
+    pod_range_path,
+    settings_under_supervisor,
+)
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_address
 
@@ -36,95 +42,30 @@ class Start(Enum):
 
     EMPTY = "empty"
     RESUMED = "resumed"
-    # The stored cluster cannot run with the wanted settings.
-    CONFLICT = "conflict"
 
 
-def choose_start(
-    stored: ClusterSpec | Traces | None, wanted: ClusterSpec, *, fresh: bool
-) -> tuple[Start, tuple[str, ...]]:
-    """How ``wanted`` starts, and the fields in which the stored cluster differs from it.
-
-    ``stored`` is None if there is nothing to continue; ``fresh`` is the option.
-    """
-    if stored is None or fresh:
-        return Start.EMPTY, ()
-    found = (
-        _differences_of_traces(stored, wanted)
-        if isinstance(stored, Traces)
-        else differences(stored, wanted)
-    )
-    return (Start.CONFLICT if found else Start.RESUMED), found
+def decide_start(stored: ClusterSpec | Traces, wanted: ClusterSpec) -> Decision:
+    """Return whether ``podwire up`` can resume a stored cluster as ``wanted``."""
+    settings = settings_under_supervisor(wanted)
+    if isinstance(stored, Traces):
+        return decide(_settings_in_traces(stored, wanted), settings)
+    return decide(values_of(settings_under_supervisor(stored)), settings)
 
 
-def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
-    """The fields of the cluster file that differ."""
-    # Short commands such as ``status`` import this module, and need no pod network.
-    from podwire.agents.pod_network.added_policies import without_added_policies
-
-    if stored.spans_machines != wanted.spans_machines:
-        # It changes the defaults of many other fields.
-        return ("--listen",)
-    if stored.families != wanted.families:
-        # It changes the addresses of nodes, pods and Services.
-        return ("serviceCIDR" if stored.ip_family == wanted.ip_family else "ipFamily",)
-    # No stored object depends on whether policies are enforced.
-    stored, wanted = (
-        dataclasses.replace(spec, network=without_added_policies(spec.network))
-        for spec in (stored, wanted)
-    )
-    if stored.spans_machines:
-        # The roster has the nodes, with their zones.
-        stored = dataclasses.replace(
-            stored, nodes=wanted.nodes, emulates_control=wanted.emulates_control
-        )
-        if stored.zones.names != wanted.zones.names:
-            return ("zones",)
-    if found := _routed_differences(stored, wanted):
-        # They change the nodes' addresses, and the pod network's defaults.
-        return found
-    changed = (
-        field.metadata["fixed"]
-        for field in dataclasses.fields(wanted)
-        if "fixed" in field.metadata and getattr(stored, field.name) != getattr(wanted, field.name)
-    )
-    return tuple(dict.fromkeys(changed))
-
-
-def _routed_differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
-    """Return the differing fields of a routed network that stored objects depend on.
-
-    The nodes' BGP peers and the announced pool are objects.  Spines, other routers and the
-    properties of links can change.
-    """
-
-    def fields(spec: ClusterSpec) -> dict[str, object]:
-        racks = () if spec.fabric is None else spec.fabric.layout.racks
-        return {
-            "racks": [(rack.name, rack.routers) for rack in racks],
-            "links": spec.fabric is not None,
-            "loadBalancerMode": spec.balancer_mode,
-            "loadBalancerPool": spec.balancer_pools if spec.balancer_mode == "bgp" else None,
-        }
-
-    old, new = fields(stored), fields(wanted)
-    # Each field changes the defaults of the following ones.
-    return tuple(name for name in old if old[name] != new[name])[:1]
-
-
-def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ...]:
-    """Compare as far as is known; a node that never ran left nothing."""
-    found = []
-    if wanted.families != (4,) and (stored.networks or stored.nodes):
+def _settings_in_traces(stored: Traces, wanted: ClusterSpec) -> dict[str, object]:
+    """Return what is known to differ from ``wanted``; a node that never ran left nothing."""
+    found: dict[str, object] = {}
+    network = wanted.network
+    if stored.networks or stored.nodes:
         # A cluster that was stored without a record has no IPv6.
-        found.append("ipFamily")
-    elif stored.networks and wanted.network.name not in stored.networks:
-        found.append("network")
-    elif any(parse_address(ip) not in wanted.network.pod_cidr for ip in stored.pod_ips):
-        found.append("network.podCIDR")
+        found[IP_FAMILY] = "ipv4"
+    if stored.networks and network.name not in stored.networks:
+        found[NETWORK] = min(stored.networks)
+    if others := sorted(ip for ip in stored.pod_ips if parse_address(ip) not in network.pod_cidr):
+        found[pod_range_path(network.name, 4)] = f"the range of {others[0]}"
     if stored.nodes and stored.nodes != {node.name for node in wanted.nodes}:
-        found.append("nodes")
-    return tuple(found)
+        found["nodes"] = stored.nodes
+    return found
 
 
 def name_aside(name: str, taken: Iterable[str]) -> str:

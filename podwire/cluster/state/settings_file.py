@@ -1,4 +1,7 @@
-"""Stores the settings of a separately started control plane, for its nodes."""
+"""Stores the settings of a separately started control plane, for its nodes.
+
+It also keeps a copy of the cluster's record, with which they check edits without asking etcd.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.cluster.spec.request import with_absolute_files
+from podwire.cluster.spec.restart_decision import ClusterRecord
 from podwire.cluster.spec.shared_settings import SharedSettings
 from podwire.cluster.state.contents import ADDRESSES
 from podwire.cluster.state.directory import report_unwritable
@@ -16,11 +20,13 @@ from podwire.emulator.base.files.replace_file import replace_file
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
     from podwire.cluster.spec.plan import ClusterPlan
 
 _FILE: Final = f"{ADDRESSES}/controlplane.json"
+_RECORD: Final = f"{ADDRESSES}/record.json"
 
 
 def write_settings(plan: ClusterPlan, settings: SharedSettings) -> None:
@@ -36,6 +42,21 @@ def write_settings(plan: ClusterPlan, settings: SharedSettings) -> None:
     with report_unwritable(directory):
         (directory / ADDRESSES).mkdir(mode=0o700, exist_ok=True)
         replace_file(directory / _FILE, json.dumps(document, indent=2).encode() + b"\n")
+
+
+def copy_record(directory: Path, record: ClusterRecord) -> None:
+    """Store the record that etcd has; raise UsageError."""
+    with report_unwritable(directory):
+        replace_file(directory / _RECORD, record.encode())
+
+
+def stored_values(directory: Path) -> Mapping[str, object]:
+    """Return the settings in the last copy of the record; none if that is missing or damaged."""
+    try:
+        record = ClusterRecord.decode((directory / _RECORD).read_bytes())
+    except OSError:
+        return {}
+    return {} if record is None else record.settings
 
 
 def last_settings(directory: Path) -> SharedSettings | None:

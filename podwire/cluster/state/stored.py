@@ -11,7 +11,7 @@ from podwire.cluster.spec.conflicts import spec_warnings
 from podwire.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.cluster.state.directory import DISPOSABLE, PKI
 from podwire.cluster.state.home import home
-from podwire.cluster.state.retention import Start, Traces, choose_start, name_aside
+from podwire.cluster.state.retention import Start, Traces, decide_start, name_aside
 from podwire.cluster.state.version_skew import find_skew
 from podwire.emulator.base.commands import Command, needs_name, suggest
 from podwire.emulator.base.errors import UsageError
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.cluster.spec.cluster_file import ClusterSpec
     from podwire.cluster.spec.request import Record, Request
+    from podwire.cluster.spec.restart_decision import Conflict
     from podwire.cluster.state.directory import ClusterDirectory
 
 # Where a node's root has them.
@@ -158,9 +159,9 @@ def open_directory(
     # The cluster file does not know of nodes that were added or removed.
     if before_changes is not None and before_changes.nodes == wanted.nodes:
         stored = before_changes
-    start, found = choose_start(stored, wanted, fresh=fresh)
-    if start is Start.CONFLICT:
-        raise conflict(path, f"differs in {' and '.join(found)}")
+    if stored is not None and (decision := decide_start(stored, wanted)).conflicts:
+        raise conflict(path, f"differs in {' and '.join(decision.fields)}", decision.conflicts[0])
+    start = Start.EMPTY if stored is None else Start.RESUMED
     warnings = spec_warnings(wanted) + underlay_warnings()
     warning = "".join(f"\nWarning: {text}." for text in warnings)
     if start is Start.RESUMED:
@@ -177,10 +178,11 @@ def open_directory(
     return start, warning.lstrip()
 
 
-def conflict(directory: Path, problem: str) -> UsageError:
+def conflict(directory: Path, problem: str, first: Conflict | None = None) -> UsageError:
     """Return the error for options that the stored cluster cannot resume with."""
+    reason = "" if first is None else f"{first}. "
     return UsageError(
-        f"the stored cluster {directory.name!r} {problem}, and was not changed: "
+        f"the stored cluster {directory.name!r} {problem}, and was not changed: {reason}"
         f"{how_to_go_on(directory)}; to start an empty one, add --fresh, which deletes the stored "
         "one, or choose another --name"
     )

@@ -108,7 +108,7 @@ def _field_mismatches(
 
 def _differences(wanted: ClusterSpec, actual: ClusterSpec) -> list[str]:
     names = [
-        field.metadata.get("fixed", field.name)
+        field.metadata.get("path", field.name)
         for field in dataclasses.fields(wanted)
         if field.name not in _INCIDENTAL
         and getattr(wanted, field.name) != getattr(actual, field.name)

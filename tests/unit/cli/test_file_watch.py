@@ -11,7 +11,12 @@ from podwire.cli.components import controlplane
 from podwire.cli.components.cluster_options import given_settings
 from podwire.cli.components.file_watch import NetworkSource, WatchedFile, files_of
 from podwire.cluster.client.edits import describe_edit
+from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.restart_decision import ClusterRecord, values_of
 from podwire.cluster.spec.shared_settings import DEFAULT_SETTINGS
+from podwire.cluster.spec.stored_settings import settings_of_objects
+from podwire.cluster.state.contents import ADDRESSES
+from podwire.cluster.state.settings_file import copy_record
 from podwire.cluster.state.start_records import Container, StartRecord, Terminal
 from podwire.emulator.base.errors import UsageError
 
@@ -28,7 +33,10 @@ def watched(path: Path, *options: str) -> WatchedFile:
     parser = argparse.ArgumentParser()
     controlplane.add_arguments(parser)
     args = parser.parse_args([str(path), *options])
-    [file] = files_of(args, given_settings(args)[1].adopting(DEFAULT_SETTINGS))
+    directory = path.with_name("podwire")
+    (directory / ADDRESSES).mkdir(parents=True)
+    copy_record(directory, ClusterRecord("id", "", values_of(settings_of_objects(load_spec(TEXT)))))
+    [file] = files_of(args, given_settings(args)[1].adopting(DEFAULT_SETTINGS), directory)
     return file
 
 
@@ -64,6 +72,8 @@ def test_a_file_that_is_missing_only_while_it_is_saved_is_not_reported(tmp_path:
         ("network: {type: callico}", "'callico' is not a known network"),
         (TEXT + "name: other", "cannot be renamed"),
         (TEXT + "ipFamily: ipv6", "start a new cluster"),
+        (TEXT + "serviceCIDR: 10.9.0.0/16", "the Services keep their addresses"),
+        (TEXT + "racks: 2", "not emulated for separately started nodes"),
     ],
 )
 def test_an_unusable_file_has_its_error(tmp_path: Path, text: str | None, error: str) -> None:

@@ -12,8 +12,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from podwire.cli.components import controlplane, resumption
-from podwire.cluster.state.settings_file import read_settings
+from podwire.cli.components import controlplane, refusals, resumption
+from podwire.cluster.components.cluster_record import check_record
+from podwire.cluster.spec.restart_decision import ClusterRecord
+from podwire.cluster.state.settings_file import copy_record, read_settings
 from podwire.cluster.state.start_records import Container
 from podwire.emulator.base.errors import UsageError
 
@@ -32,25 +34,26 @@ FILES = {
 
 
 class Plane:
-    """Runs the subcommand up to the start of the servers; ``label`` stands for etcd's lock."""
+    """Runs the subcommand up to the start of the servers; ``record`` is the one in etcd."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         def run_in_terminal(component, *_) -> None:
             asyncio.run(component(Mock(log=logging.getLogger("plane")), None))
 
-        self.label = AsyncMock(return_value="")
+        self.record: ClusterRecord | None = None
         self._serve = AsyncMock()
         monkeypatch.setattr(controlplane, "run_in_terminal", run_in_terminal)
         monkeypatch.setattr(controlplane, "_serve", self._serve)
-        monkeypatch.setattr(resumption, "_wait_for_label", self.label)
+        monkeypatch.setattr(resumption, "_with_etcd", AsyncMock(side_effect=lambda *_: self.record))
 
     def start(self, options: str) -> ClusterSpec:
         parser = argparse.ArgumentParser()
         controlplane.add_arguments(parser)
         parser.set_defaults(command_line=["controlplane"], server="127.0.0.1")
         controlplane.run(parser.parse_args(options.split()))
-        plan, config, _ = self._serve.call_args.args
-        self.label.return_value = config.holder.network
+        plan, _, _ = self._serve.call_args.args
+        self.record = ClusterRecord("id", "", check_record(self.record, plan.spec).settings)
+        copy_record(plan.directory, self.record)
         assert read_settings(plan.directory).network == plan.spec.network.name
         return plan.spec
 
@@ -123,30 +126,28 @@ def test_an_omitted_file_does_not_prevent_another_network(plane: Plane, caplog) 
 def test_another_network_cannot_drop_the_range_of_services(plane: Plane) -> None:
     Path("ranges").write_text("network: {backend: host-gw}\nserviceCIDR: 10.96.0.0/16")
     first = plane.start("ranges")
-    with pytest.raises(UsageError, match="needs this file's serviceCIDR"):
+    with pytest.raises(UsageError, match="Without it, serviceCIDR cannot change"):
         plane.start("--network=weave")
     assert plane.start("") == first
 
 
-def test_only_the_secondary_ip_family_can_change(plane: Plane) -> None:
+def test_an_ip_family_can_only_be_added(plane: Plane) -> None:
     plane.start("--network=calico")
     assert plane.start("--ip-family=dual").families == (4, 6)
-    with pytest.raises(UsageError, match="from dual to ipv6"):
-        plane.start("--ip-family=ipv6")
-    assert plane.start("--ip-family=ipv4").families == (4,)
+    for family in ("ipv6", "ipv4"):
+        with pytest.raises(UsageError, match="ipFamily cannot change"):
+            plane.start(f"--ip-family={family}")
 
 
 @pytest.mark.parametrize(
-    ("label", "network"),
-    [
-        ("", "flannel"),
-        ("--network=weave --ip-family=ipv4", "weave"),
-        ("--network=/tmp/code.py --ip-family=ipv4", "flannel"),
-    ],
+    ("stored", "network"), [(None, "flannel"), ("weave", "weave"), ("/tmp/code.py", "flannel")]
 )
-def test_another_etcd_gets_nothing_of_the_last_run(plane: Plane, label: str, network: str) -> None:
+def test_another_etcd_gets_nothing_of_the_last_run(
+    plane: Plane, stored: str | None, network: str
+) -> None:
     plane.start("five --network=calico")
-    plane.label.return_value = label
+    settings = {"network.type": stored, "ipFamily": "ipv4"}
+    plane.record = ClusterRecord("other", "", settings) if stored else None
     spec = plane.start("")
     assert (spec.network.name, len(spec.nodes)) == (network, 3)
 
@@ -162,14 +163,14 @@ def test_an_impossible_ip_family_changes_nothing(plane, monkeypatch, container, 
     def files() -> dict[Path, bytes]:
         return {path: path.read_bytes() for path in Path("podwire").rglob("*") if path.is_file()}
 
-    monkeypatch.setattr(resumption, "own_container", lambda _: container)
+    monkeypatch.setattr(refusals, "own_container", lambda _: container)
     plane.start("")
     before = files()
-    with pytest.raises(UsageError, match=f"from ipv4 to ipv6.*{command}"):
+    with pytest.raises(UsageError, match=f"from IPv4 to IPv6.*{command}"):
         plane.start("--ip-family=ipv6")
     assert files() == before
 
-    plane.label.return_value = ""
+    plane.record = None
     assert plane.start("--ip-family=ipv6").ip_family == "ipv6"
 
 
@@ -187,7 +188,7 @@ def test_unused_measurements_cause_a_warning_but_are_no_shared_setting(
     assert stored[0] == stored[1]
 
 
-@pytest.mark.parametrize("edit", ["nodes: 4\nbogus: 1", "nodes: [", "name: Not Valid"])
+@pytest.mark.parametrize("edit", ["nodes: 4\nbogus: 1", "nodes: [", "name: Not Valid", "racks: 2"])
 def test_only_compose_resumes_despite_an_invalid_edit(
     plane: Plane, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, edit: str
 ) -> None:
@@ -204,6 +205,34 @@ def test_only_compose_resumes_despite_an_invalid_edit(
     Path("other").write_text(edit)
     with pytest.raises(UsageError, match="other"):
         plane.start("other")
-    plane.label.return_value = ""  # an empty etcd makes it a first start
+    plane.record = None  # an empty etcd makes it a first start
     with pytest.raises(UsageError, match="five"):
         plane.start("five")
+
+
+@pytest.mark.parametrize("has_record", [True, False])
+def test_a_refused_edit_leaves_compose_with_the_earlier_file(
+    plane: Plane,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    has_record: bool,
+) -> None:
+    before = plane.start("five")
+    if not has_record:
+        plane.record = ClusterRecord("", "", {"network.type": "flannel", "ipFamily": "ipv4"})
+        Path("podwire/addresses/record.json").unlink()
+    Path("five").write_text("network: {podCIDR: 10.77.0.0/16}")
+    refusal = "network.podCIDR cannot change from 10.2.0.0/16 to 10.77.0.0/16"
+    with pytest.raises(UsageError, match=refusal):
+        plane.start("five")
+    monkeypatch.setenv("PODWIRE_COMPOSE_SERVICE", "controlplane")
+    assert plane.start("five") == before
+    assert refusal in caplog.text
+
+
+def test_a_network_that_returns_needs_its_earlier_range(plane: Plane) -> None:
+    Path("range").write_text("network: {podCIDR: 10.77.0.0/16}")
+    plane.start("--network=calico")
+    plane.start("range --network=flannel")
+    with pytest.raises(UsageError, match=r"podCIDR cannot change from 192\.168"):
+        plane.start("range --network=calico")

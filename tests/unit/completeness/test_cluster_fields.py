@@ -125,13 +125,3 @@ def test_virtual_time_rejects_a_field_by_name(field: str, tmp_path: Path) -> Non
     message = rf'^{re.escape(field)}: not supported in virtual time, .*, or use time="real"$'
     with pytest.raises(UsageError, match=message):
         podwire.Cluster(path, time="virtual")
-
-
-def test_every_field_is_fixed_or_deliberately_changeable() -> None:
-    changeable = """
-        name etcd_access is_open dns external_dns rbac balancer_pool balancer_pool6 image_source
-        host_paths has_stand_ins proxy_mode clients zones fabric routers balancer_mode first_client
-        kubernetes is_rbac_implied
-    """
-    unmarked = {field.name for field in dataclasses.fields(ClusterSpec) if not field.metadata}
-    assert unmarked == set(changeable.split())

@@ -11,6 +11,7 @@ import gc
 import os
 from typing import TYPE_CHECKING
 
+from podwire.cluster.components.cluster_record import RecordKeeper
 from podwire.cluster.components.control_plane_lock import holder_of
 from podwire.cluster.components.control_plane_process import COLLECT_AFTER
 from podwire.cluster.components.fenced_access import fenced_access
@@ -35,7 +36,12 @@ async def run(plan: ClusterPlan, child: Child, env: RoleEnv) -> None:
     gc.set_threshold(COLLECT_AFTER)
     credentials, holder = Credentials.read(plan.pki), holder_of(plan)
     locked = fenced_access(
-        plan.etcd_endpoints, plan.spec.etcd_access, holder, env, is_embedded=plan.embedded_etcd
+        plan.etcd_endpoints,
+        plan.spec.etcd_access,
+        holder,
+        RecordKeeper(plan.spec),
+        env,
+        is_embedded=plan.embedded_etcd,
     )
     async with locked as access, asyncio.TaskGroup() as group:
         listeners = Listeners(

@@ -19,7 +19,7 @@ from podwire.cluster.multihost.core.admission import (
 from podwire.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
 from podwire.cluster.spec.request import Record, Request
 from podwire.cluster.spec.roster import MACHINE_LABEL, Member, Roster
-from podwire.cluster.state.retention import differences
+from podwire.cluster.state.retention import decide_start
 from podwire.cluster.state.roster_file import (
     plan_of,
     read_roster,
@@ -184,7 +184,7 @@ def test_the_first_machine_resumes_with_its_nodes_and_the_clients_that_are_asked
     admission, roster = founded(clients=1)
     roster = admission.admit(roster, machine("b"), 1)
     wanted = request(nodes=9, clients=2).spec()
-    assert not differences(admission.spec, wanted)
+    assert not decide_start(admission.spec, wanted).fields
     after = Admission(wanted, RANGE).resume(roster, machine("a"))
     assert after.first.nodes[:3] == roster.first.nodes
     assert (after.first.nodes[3].name, after.first.nodes[3].host) == ("client-1", "127.77.1.5")

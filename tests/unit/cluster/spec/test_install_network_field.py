@@ -6,7 +6,7 @@ import pytest
 
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.cluster.spec.request import Record, Request
-from podwire.cluster.state.retention import differences
+from podwire.cluster.state.retention import decide_start
 from podwire.emulator.base.errors import UsageError
 
 
@@ -36,7 +36,7 @@ def test_the_default_range_is_that_of_the_manifest() -> None:
 def test_a_resumed_cluster_cannot_change_the_setting() -> None:
     stored = load_spec("{network: calico, installNetwork: false}")
     wanted = load_spec("{network: calico, systemPods: true}")
-    assert differences(stored, wanted) == ("installNetwork",)
+    assert decide_start(stored, wanted).fields == ("installNetwork",)
 
 
 def test_only_a_cluster_with_the_setting_stores_it() -> None:

@@ -11,7 +11,7 @@ from podwire.cluster.spec.default_topology import default_topology
 from podwire.cluster.spec.machines import with_node
 from podwire.cluster.spec.node_spec import node_entry
 from podwire.cluster.spec.request import Record, Request
-from podwire.cluster.state.retention import Start, Traces, choose_start
+from podwire.cluster.state.retention import Traces, decide_start
 from podwire.cluster.supervisor.status_document import range_fields
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
@@ -143,7 +143,7 @@ def test_a_cluster_resumes_only_with_its_families() -> None:
     assert record is not None
     dual = record.request.spec()
     swapped = load_spec("{ipFamily: dual, serviceCIDR: 'fd00:10:96::/112'}")
-    assert choose_start(dual, load_spec("ipFamily: dual"), fresh=False) == (Start.RESUMED, ())
-    assert choose_start(dual, swapped, fresh=False) == (Start.CONFLICT, ("serviceCIDR",))
+    assert decide_start(dual, load_spec("ipFamily: dual")).fields == ()
+    assert "the first range of serviceCIDR" in decide_start(dual, swapped).reason
     for stored in (load_spec(None), Traces(networks=frozenset({"flannel"}))):
-        assert choose_start(stored, dual, fresh=False) == (Start.CONFLICT, ("ipFamily",))
+        assert decide_start(stored, dual).fields == ("ipFamily",)

@@ -9,12 +9,12 @@ import pytest
 
 from podwire.apps.learn.lesson import parse
 from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.cluster.spec.kept_settings import resuming as resuming_components
 from podwire.cluster.spec.request import Record, Request
 from podwire.cluster.spec.resumed_request import resuming
-from podwire.cluster.spec.resumed_settings import resuming as resuming_components
 from podwire.cluster.spec.shared_settings import SharedSettings
 from podwire.cluster.state.contents import ADDRESSES
-from podwire.cluster.state.retention import differences
+from podwire.cluster.state.retention import decide_start
 from podwire.cluster.state.settings_file import read_settings
 from tests.support.lessons import example_with
 
@@ -47,7 +47,7 @@ def test_a_cluster_of_an_earlier_release_keeps_its_default_until_a_file_sets_it(
     assert not enforces(resuming(Request("dns: false"), old.request).spec())
     asked = resuming(Request(ASKED), old.request).spec()
     assert enforces(asked)
-    assert differences(old.request.spec(), asked) == ()
+    assert decide_start(old.request.spec(), asked).fields == ()
 
 
 def test_a_new_cluster_resumes_with_them() -> None:

@@ -10,7 +10,7 @@ from podwire.apps.compare.topology.plan import named_topologies
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.cluster.spec.options import FLAGS
 from podwire.cluster.spec.request import Record, Request, topology_option
-from podwire.cluster.state.retention import differences
+from podwire.cluster.state.retention import decide_start
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import Impairment
 
@@ -38,7 +38,7 @@ def test_a_stored_cluster_does_not_need_its_file(tmp_path: Path) -> None:
     stored = Record.parse(Record(request, 1).to_json(), "podwire").request.spec()
     assert (stored.nodes[3].name, stored.graph.links) == ("oslo", {(0, 3)})
     other = load_spec(None, topology={"text": "nodes 4\nname 3 oslo"})
-    assert differences(stored, other) == ("topology",)
+    assert decide_start(stored, other).fields == ("topology",)
 
 
 @pytest.mark.parametrize(

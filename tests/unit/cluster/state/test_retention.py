@@ -23,7 +23,7 @@ from podwire.cluster.state.retention import (
     RetentionPolicy,
     Start,
     Traces,
-    choose_start,
+    decide_start,
     name_aside,
 )
 from podwire.cluster.state.stored import (
@@ -42,15 +42,9 @@ if TYPE_CHECKING:
 PLAIN = load_spec(None)
 
 
-@pytest.mark.parametrize("fresh", [False, True])
-def test_without_a_stored_cluster_it_starts_empty(fresh: bool) -> None:
-    assert choose_start(None, PLAIN, fresh=fresh) == (Start.EMPTY, ())
-
-
-def test_an_unchanged_cluster_resumes_unless_fresh_is_set() -> None:
+def test_an_unchanged_cluster_resumes() -> None:
     same = load_spec("# other words, same meaning\nnodes: 3\nnetwork: flannel", name="other")
-    assert choose_start(same, PLAIN, fresh=False) == (Start.RESUMED, ())
-    assert choose_start(same, PLAIN, fresh=True) == (Start.EMPTY, ())
+    assert decide_start(same, PLAIN).fields == ()
 
 
 @pytest.mark.parametrize(
@@ -58,17 +52,17 @@ def test_an_unchanged_cluster_resumes_unless_fresh_is_set() -> None:
     [
         ("nodes: 2", ["nodes"]),
         ("nodes: [{name: node-0, labels: {a: b}}, node-1, node-2]", ["nodes"]),
-        ("network: calico", ["network"]),
-        ("network: {type: flannel, subnetLen: 25}", ["network"]),
+        ("network: calico", ["network.type"]),
+        ("network: {type: flannel, subnetLen: 25}", ["network.subnetLen"]),
         (
-            "{serviceCIDR: 10.9.0.0/16, nodePortRange: 31000-32000}",
-            ["serviceCIDR", "nodePortRange"],
+            "{serviceCIDR: 10.9.0.0/16, nodePortRange: 31000-32000, nodeNames: address}",
+            ["nodeNames", "serviceCIDR"],
         ),
         ("controlTraffic: emulated", ["controlTraffic"]),
     ],
 )
 def test_another_cluster_is_named_by_its_fields(text: str, differs: list[str]) -> None:
-    assert choose_start(load_spec(text), PLAIN, fresh=False) == (Start.CONFLICT, tuple(differs))
+    assert decide_start(load_spec(text), PLAIN).fields == tuple(differs)
 
 
 def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
@@ -76,7 +70,7 @@ def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
         load_spec(None, etcd_endpoints=("http://e:2379",), etcd_access=EtcdAccess("root", password))
         for password in ("old", "new")
     )
-    assert choose_start(first, second, fresh=False) == (Start.RESUMED, ())
+    assert decide_start(first, second).fields == ()
 
 
 @pytest.mark.parametrize(
@@ -86,14 +80,13 @@ def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
         (Traces(frozenset({"node-0", "node-1", "node-2"}), frozenset({"flannel"})), ()),
         (Traces(pod_ips=frozenset({"10.2.9.4"})), ()),
         (Traces(pod_ips=frozenset({"10.60.9.4"})), ("network.podCIDR",)),
-        (Traces(frozenset({"node-0"}), frozenset({"calico"})), ("network", "nodes")),
+        (Traces(frozenset({"node-0"}), frozenset({"calico"})), ("network.type",)),
     ],
 )
 def test_a_cluster_without_a_record_is_recognized_by_its_files(
     traces: Traces, differs: tuple[str, ...]
 ) -> None:
-    start = Start.CONFLICT if differs else Start.RESUMED
-    assert choose_start(traces, PLAIN, fresh=False) == (start, differs)
+    assert decide_start(traces, PLAIN).fields == differs
 
 
 def test_a_stored_cluster_gets_an_unused_name() -> None:
@@ -263,7 +256,7 @@ def test_keys_are_stored_before_the_machine_can_crash(
 
 def test_the_defaults_that_listen_changes_are_not_listed_as_differences() -> None:
     first = Request()._replace(machine="a", listen="192.0.2.1:6444").spec()
-    assert choose_start(first, Request().spec(), fresh=False) == (Start.CONFLICT, ("--listen",))
+    assert decide_start(first, Request().spec()).fields == ("--listen",)
 
 
 @pytest.mark.parametrize(
@@ -280,4 +273,4 @@ def test_the_defaults_that_listen_changes_are_not_listed_as_differences() -> Non
 def test_a_cluster_resumes_on_another_fabric_unless_its_objects_depend_on_it(
     stored: str, wanted: str, differing: tuple[str, ...]
 ) -> None:
-    assert choose_start(load_spec(stored), load_spec(wanted), fresh=False)[1] == differing
+    assert decide_start(load_spec(stored), load_spec(wanted)).fields == differing

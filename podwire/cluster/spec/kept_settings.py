@@ -1,4 +1,4 @@
-"""Decides which settings a separately started control plane keeps from its last run; it is pure.
+"""Completes the options of a separately started control plane with its last ones; it is pure.
 
 What describes the cluster is kept unless the user sets it.  The addresses of etcd and of the API
 server describe the process instead, and etcd's address selects the cluster.
@@ -6,36 +6,42 @@ server describe the process instead, and etcd's address selects the cluster.
 
 from __future__ import annotations
 
-from typing import Final
+import os
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
-from podwire.cluster.spec.cluster_file import parse_cluster_file, stated_text
+from podwire.cluster.spec.cluster_file import parse_cluster_file
 from podwire.cluster.spec.ip_families import IP_FAMILIES
 from podwire.cluster.spec.shared_settings import (
     DEFAULT_SETTINGS,
     SharedSettings,
     stated_network,
 )
+from podwire.cluster.spec.stored_settings import IP_FAMILY, NETWORK
+
+if TYPE_CHECKING:
+    from podwire.cluster.spec.restart_decision import ClusterRecord
 
 NO_CLUSTER: Final = SharedSettings()
 
 
-def lock_label(settings: SharedSettings) -> str:
-    """Return what the control plane's lock in etcd records about the cluster's network."""
-    return " ".join(settings.network_options)
-
-
-def labeled_cluster(label: str, last: SharedSettings) -> SharedSettings:
-    """Return what is known about the cluster whose lock has this label.
+def cluster_in_etcd(record: ClusterRecord | None, last: SharedSettings) -> SharedSettings:
+    """Return what is known about the options of the cluster that has this record.
 
     Only the cluster's directory can name a network's Python file, because that file is executed.
     """
-    if label == lock_label(last):
+    stored = {} if record is None else record.settings
+    network, family = str(stored.get(NETWORK)), str(stored.get(IP_FAMILY))
+    if (_short_name(network), family) == (_short_name(str(last.network)), last.ip_family):
         return last
-    network, _, family = label.removeprefix("--network=").partition(" --ip-family=")
     if family in IP_FAMILIES and networks.is_known(network):
         return SharedSettings(network=network, ip_family=family)
     return NO_CLUSTER
+
+
+def _short_name(network: str) -> str:
+    """Return the same for the path of a network's Python file as for that network's name."""
+    return os.path.basename(network).partition(":")[0]
 
 
 def resuming(given: SharedSettings, stored: SharedSettings) -> SharedSettings:
@@ -68,20 +74,3 @@ def describe_kept(given: SharedSettings, settings: SharedSettings) -> list[str]:
     if settings.topology != new.topology:
         kept.append("its topology")
     return kept
-
-
-def changes_primary_family(stored: SharedSettings, settings: SharedSettings) -> bool:
-    """Return whether another IP family would invalidate the addresses of the stored Services."""
-    if stored.ip_family == settings.ip_family:
-        return False
-    return {_primary_family(stored), _primary_family(settings)} == {4, 6}
-
-
-def _primary_family(settings: SharedSettings) -> int | None:
-    """Return None if it is unknown."""
-    if settings.ip_family != "dual":
-        return {"ipv4": 4, "ipv6": 6}.get(settings.ip_family or "")
-    if settings.file and settings.text is None:
-        return None
-    first_range = (stated_text(settings.text, "serviceCIDR") or "").partition(",")[0]
-    return 6 if ":" in first_range else 4
