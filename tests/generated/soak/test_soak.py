@@ -133,7 +133,7 @@ def test_weave_reclaims_the_ranges_of_a_node_that_was_removed_during_a_partition
 
 
 @pytest.mark.slow
-def test_a_hung_gossip_daemon_does_not_take_a_subnet_that_it_would_cede_at_once() -> None:
+def test_a_hung_gossip_daemon_does_not_take_a_subnet_that_it_must_cede() -> None:
     steps = (
         SoakStep(0, 20 * SECOND, "hang", ("node-2/gossip",)),
         SoakStep(SECOND, 0, "remove", ("node-1",), (("force", True),)),
