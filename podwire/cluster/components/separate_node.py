@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.cluster.state.pki import CertificateFiles
     from podwire.emulator.host.role import RoleEnv
 
-# Files that show a node's emulated address: the last that Calico accepted, and the very first.
+# Files that show a node's emulated address: the last that Calico accepted, and its own name's.
 _BIRD_CONFIG: Final = ("etc/calico/confd/config/bird.cfg", r"^router id ([\d.]+);")
 _HOSTS: Final = ("etc/hosts", r"^(?!127\.)([\d.]+)\t")
 MAX_READ_CHARACTERS: Final = 4096

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 NETWORK: Final = "network.type"
 IP_FAMILY: Final = "ipFamily"
 _SERVICES: Final = "the Services keep their addresses"
+_NAMES: Final = "the Nodes keep their names"
 _SUPPLIED: Final = "it selects the objects that a cluster starts with"
 _PLANNED: Final = "'podwire up' keeps a cluster's machines as it has planned them"
 
@@ -53,9 +54,10 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
         "era": Setting(spec.era.name, _SUPPLIED, leads=True),
         "installNetwork": Setting(spec.installs_network, _SUPPLIED, leads=True),
         "systemPods": Setting(spec.system_pods, _SUPPLIED),
+        "dns": Setting(spec.dns or None, "cluster DNS is installed; remove it with kubectl"),
         "addons.ingress": Setting(spec.addons.ingress, _SUPPLIED),
         "addons.storageClass": Setting(spec.addons.storage_class, _SUPPLIED),
-        "nodeNames": Setting(spec.node_names, "the Nodes keep their names"),
+        "nodeNames": Setting(spec.node_names, _NAMES),
         "timings.evictAfter": Setting(
             spec.timings.evict_after_s, "the pods keep it in their tolerations"
         ),
@@ -70,6 +72,8 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
         settings[f"network.{field}({network.name})"] = Setting(value, network.stored_state)
     for node in spec.nodes:
         settings |= _node_settings(node)
+        if spec.node_names == "address":
+            settings[f"nodes[{node.name}].ip"] = Setting(spec.node_name(node), _NAMES)
     return settings
 
 

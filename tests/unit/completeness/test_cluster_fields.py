@@ -13,7 +13,6 @@ import podwire
 from podwire.agents.gossip import protocol_fields
 from podwire.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.cluster.spec.node_spec import NodeSpec
-from podwire.cluster.spec.schema import cluster_schema
 from podwire.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.base.errors import UsageError
 from tests.support.cluster.every_field import (
@@ -26,6 +25,7 @@ from tests.support.cluster.every_field import (
     cluster_file,
 )
 from tests.support.cluster.field_checks import CHECKS
+from tests.support.cluster.field_edits import schema_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -46,16 +46,6 @@ REJECTED_FILES: dict[str, dict[str, Any]] = {
 }
 
 
-def fields_of(schema: dict[str, Any], path: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the path and schema of each field that has no fields itself."""
-    if "properties" in schema.get("items", {}):
-        yield from fields_of(schema["items"], f"{path}[]")
-    elif "properties" not in schema:
-        yield path, schema
-    for key, field in schema.get("properties", {}).items():
-        yield from fields_of(field, f"{path}.{key}".lstrip("."))
-
-
 def values_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     yield path, value
     for key, item in value.items() if isinstance(value, dict) else ():
@@ -66,9 +56,7 @@ def values_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 
 @pytest.mark.parametrize("network", NETWORKS)
 def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) -> None:
-    schema = cluster_schema([*NETWORKS])
-    schema["properties"]["network"] = schema["definitions"][network]
-    fields = dict(fields_of(schema))
+    fields = schema_fields(network)
     defaults = {path: field.get("default") for path, field in fields.items()}
     choices = {path: {*field.get("enum", ())} - {None} for path, field in fields.items()}
     files = {"all": cluster_file(network), network: cluster_file(network), "second": SECOND_FILE}
