@@ -22,6 +22,9 @@ def test_calico_with_the_vxlan_manifest_connects_its_pods(
     old, new = Checkout(export(commit), room), Checkout(THIS, room)
     config, _, daemon_set = calico(CALICO_IPV4POOL_IPIP="Never", CALICO_IPV4POOL_VXLAN="Always")
     config["data"]["calico_backend"] = "vxlan"
+    labels = {"k8s-app": "calico-node"}
+    daemon_set["spec"]["selector"] = {"matchLabels": labels}
+    daemon_set["spec"]["template"]["metadata"] = {"labels": labels}
     variables = daemon_set["spec"]["template"]["spec"]["containers"][0]["env"]
     variables.append({"name": "DATASTORE_TYPE", "value": "kubernetes"})
     old.podwire("up", "--network=calico", "--system-pods", "--nodes=2", "--no-dns", "--detach")

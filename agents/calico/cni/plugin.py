@@ -42,6 +42,7 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.kinds import endpoint_name, name_of, resource_key, spec_of
 from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.datastore import Query
+from podwire.agents.node_base.supplied_files import update_supplied
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.disk_errors import MALFORMED
 from podwire.emulator.base.files.kept_file import KeptFile
@@ -121,6 +122,7 @@ class CalicoCni:
         families: tuple[int, ...] = (4,),
         read_input: Callable[[], tuple[Mapping[str, Any], str] | None] = lambda: None,
         installs: bool = True,
+        is_separate: bool = False,
     ) -> None:
         self._read_input = read_input
         self._default_input = default_input(node, mtu, families)
@@ -141,7 +143,10 @@ class CalicoCni:
         # Of the last ADD that failed, until an equal one succeeds.
         self.failed_request: FailedRequest | None = None
         if installs:
-            KeptFile(root_dir / CONF_FILE, log).write_default(default_conf(node, mtu, families))
+            text = default_conf(node, mtu, families)
+            KeptFile(root_dir / CONF_FILE, log).write_default(text)
+            if is_separate:
+                update_supplied(root_dir, {CONF_FILE: text}, log)
 
     def install(self, mtu: int) -> None:
         """Overwrite the network configuration, as install-cni does in each new calico-node pod."""

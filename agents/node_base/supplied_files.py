@@ -1,6 +1,6 @@
 """Updates the files that a node was supplied with, unless its user has edited them.
 
-They contain addresses, which can change between two boots of a separately started node.
+They contain addresses and IP families, which can change between two boots of a separate node.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ def update_supplied(root: Path, texts: Mapping[str, str], log: logging.Logger) -
         with contextlib.suppress(OSError):
             if digests[name] != earlier.get(name) == _digest(path.read_bytes()):
                 KeptFile(path, log, path.stat().st_mode & 0o777).write(text)
-    if digests != earlier:
-        KeptFile(root / DIGESTS, log).write(json.dumps(digests))
+    if earlier | digests != earlier:
+        KeptFile(root / DIGESTS, log).write(json.dumps(earlier | digests))
 
 
 def _digest(content: bytes) -> str:
