@@ -47,7 +47,8 @@ spec:
   - name: curl
     image: curlimages/curl
     command: [sleep, infinity]
-    # The client is Ready only while it can reach the Service.
-    readinessProbe:
+    # The client becomes Ready when the Service has responded, and then sends nothing by itself.
+    startupProbe:
       exec: {command: [curl, --silent, --head, "http://web"]}
       periodSeconds: 1
+      failureThreshold: 300

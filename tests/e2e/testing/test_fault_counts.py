@@ -5,7 +5,6 @@ from __future__ import annotations
 import urllib.request
 
 import pytest
-import yaml
 
 import podwire
 from tests.support.paths import ROOT
@@ -30,14 +29,8 @@ def test_a_count_is_current_and_outlasts_a_hung_and_a_crashed_node() -> None:
 
 def test_requests_through_the_hosts_entrance_miss_a_cut_of_the_client() -> None:
     with podwire.SyncCluster(nodes=2) as cluster:
-        *others, client = yaml.safe_load_all((ROOT / "examples/hello.yaml").read_text())
-        # A probe that fails during the cut would be an effect of the cut.
-        client["spec"]["containers"] = [
-            {"name": "curl", "image": "curlimages/curl", "command": ["sleep", "infinity"]}
-        ]
-        cluster.apply([*others, client])
+        cluster.apply(ROOT / "examples/hello.yaml")
         cluster.wait("pod/client")
-        cluster.until(lambda: cluster.trace("client", "web:80"))
         url = cluster.url("web")
         with (
             pytest.raises(AssertionError, match="matched none") as missed,

@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 import pytest
+import yaml
 
 from podwire.cli.main import main
 from podwire.cli.virtual_shell.typist import typist
@@ -112,6 +113,25 @@ def test_the_documented_cni_plugin_connects_two_nodes() -> None:
     assert (ROOT / PLUGIN).read_text() in text
     examples = map(copy_example, (HELLO, PLUGIN, "examples/cni/install.sh"))
     run_steps("nodes: 2", *examples, *parse(text[text.index("```sh") :]).steps)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_the_client_of_the_example_waits_for_its_service_and_is_then_quiet(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    web, service, client = yaml.safe_load_all((ROOT / HELLO).read_text())
+    await cluster.apply([web, client])
+    await asyncio.sleep(30)
+    (container,) = (await cluster.get("pod/client"))["status"]["containerStatuses"]
+    assert (container["ready"], container["restartCount"]) == (False, 0)
+
+    await cluster.apply(service)
+    await cluster.wait("pod/client")
+    await asyncio.sleep(1)  # the probe's connection closes
+    async with cluster.impair("client", "web", delay="1ms", may_miss=True) as fault:
+        await asyncio.sleep(60)
+    assert fault.packets == 0
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)

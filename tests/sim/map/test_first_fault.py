@@ -1,4 +1,4 @@
-"""The first fault that a new user tries: a cut under ``examples/hello.yaml``."""
+"""The first fault that a new user tries: a cut between a client and its server."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
+import yaml
 
 from podwire.testing.report.builder import sections
 from tests.sim.map.test_live import watching
@@ -16,9 +17,12 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-async def test_the_unready_client_is_an_effect_of_the_cut(podwire_cluster: Cluster) -> None:
+async def test_an_unready_client_is_an_effect_of_the_cut(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(ROOT / "examples/hello.yaml")
+    *others, client = yaml.safe_load_all((ROOT / "examples/hello.yaml").read_text())
+    (container,) = client["spec"]["containers"]
+    container["readinessProbe"] = container.pop("startupProbe") | {"failureThreshold": 3}
+    await cluster.apply([*others, client])
     await cluster.wait("pod/client")
     async with cluster.cut("node-0", "node-1"):
         await asyncio.sleep(8)  # the probe has failed, but the nodes' ARP entries are still valid
