@@ -14,6 +14,7 @@ from tests.e2e.docs.test_documented_commands import Shell, follow
 from tests.support.client_versions import fetched
 from tests.support.cluster import network_manifests, operator_manifests
 from tests.support.documented_commands import Page, Step, read_section
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,6 +30,7 @@ FILES: Final = {
     "flannel/flannel/Chart.yaml": [CHART],
     "flannel/flannel/templates/all.yaml": network_manifests.flannel("POD_CIDR")[1:],
     "calico.yaml": network_manifests.calico(CALICO_IPV4POOL_IPIP="Always"),
+    "calico-vxlan.yaml": network_manifests.calico("vxlan", CALICO_IPV4POOL_VXLAN="CrossSubnet"),
     "operator-crds.yaml": list(definitions()),
     "tigera-operator.yaml": operator_manifests.operator(),
     "custom-resources.yaml": [operator_manifests.installation(POOL)],
@@ -74,5 +76,24 @@ def test_the_commands_install_the_range_and_the_tunnel(
         Step((f"kubectl get pods {coredns} -o wide",), output=f"…\ncoredns-… {prefix}…"),
         Step(("podwire exec node-0 -- ip -4 address",), output=f"…\ninet {prefix}… {tunnel}\n…"),
         Step((remove,)),
+    )
+    follow(Page(steps, ()), "stock", shell)
+
+
+def test_the_mode_always_gives_a_vxlan_packet(shell: Shell) -> None:
+    (shell.directory / "examples").symlink_to(ROOT / "examples")
+    *steps, _for_the_operator = read_section("calico", "Getting a VXLAN packet").steps
+    follow(Page(tuple(steps), ()), "stock", shell)
+
+
+@pytest.mark.thorough(repeats="test_the_mode_always_gives_a_vxlan_packet")
+def test_the_operator_follows_the_documented_change_to_vxlan(shell: Shell) -> None:
+    *install, remove = read_section("calico", "Installing Calico yourself").steps[-1].commands
+    change = read_section("calico", "Getting a VXLAN packet").steps[-1]
+    route = "until podwire exec node-0 -- ip route | grep 'dev {} proto 80'; do sleep 1; done"
+    steps = (
+        Step((*install, route.format("eth0"))),
+        change,
+        Step((route.format("vxlan.calico"), remove)),
     )
     follow(Page(steps, ()), "stock", shell)

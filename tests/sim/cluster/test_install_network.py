@@ -167,8 +167,7 @@ async def test_calico_takes_any_range_from_its_manifest(podwire_cluster: Cluster
 
 
 def calico_with_account(backend: str = "bird", **variables: str) -> list[Any]:
-    config_map, definition, daemon_set = calico(**variables)
-    config_map["data"]["calico_backend"] = backend
+    config_map, definition, daemon_set = calico(backend, **variables)
     daemon_set["spec"]["template"]["spec"]["serviceAccountName"] = "calico-node"
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": daemon_set["metadata"]}
     return [account, config_map, definition, daemon_set]

@@ -41,7 +41,7 @@ def flannel(
     ]
 
 
-def calico(**variables: str) -> list[Object]:
+def calico(backend_name: str = "bird", /, **variables: str) -> list[Object]:
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     definition = {
@@ -50,6 +50,7 @@ def calico(**variables: str) -> list[Object]:
         "names": {"kind": "IPPool", "plural": "ippools", "singular": "ippool"},
         "versions": [version],
     }
+    settings = {"calico_backend": backend_name}
     backend = {"configMapKeyRef": {"name": "calico-config", "key": "calico_backend"}}
     container = {
         "name": "calico-node",
@@ -61,7 +62,7 @@ def calico(**variables: str) -> list[Object]:
         "readinessProbe": {"exec": {"command": ["/bin/calico-node", "-felix-ready"]}},
     }
     return [
-        _object("v1", "ConfigMap", "calico-config", "kube-system", data={"calico_backend": "bird"}),
+        _object("v1", "ConfigMap", "calico-config", "kube-system", data=settings),
         _object(
             "apiextensions.k8s.io/v1",
             "CustomResourceDefinition",
