@@ -6,6 +6,7 @@ import asyncio
 import io
 import logging
 import random
+import re
 import sys
 from types import SimpleNamespace
 
@@ -15,7 +16,12 @@ from podwire.agents.node_base import underlay_map
 from podwire.cli.components.etcd_events import describe_change
 from podwire.cli.components.show_option import shown_details
 from podwire.cli.lifecycle.demo_pane_filter import pane_rows
-from podwire.cli.lifecycle.demo_pane_layout import LEGIBLE_HEIGHT, band_heights, layout
+from podwire.cli.lifecycle.demo_pane_layout import (
+    LEGIBLE_HEIGHT,
+    SERVER_HEIGHT,
+    band_heights,
+    layout,
+)
 from podwire.cli.lifecycle.demo_panes import MAX_NODES
 from podwire.cluster.state.log_lines import MAX_READ, LogLines
 from podwire.cluster.supervisor.process import set_up_log
@@ -162,9 +168,25 @@ def test_events_have_color_only_on_a_terminal(
     assert (time[: -len("12:00:01.234")], rest) == (start, f"I a: {message}: \\x1b[2J{end}\n")
 
 
+def pane_heights(nodes: int, lines: int) -> list[int]:
+    """Return the heights of the panes in the layout for tmux, with their titles."""
+    panes = re.findall(r"x(\d+),\d+,(\d+),\d+(?!\d*x)", layout(nodes, 80, lines) or "")
+    return [int(rows) + (top != "0") for rows, top in panes]
+
+
 @pytest.mark.parametrize("nodes", range(1, MAX_NODES + 1))
 def test_every_pane_is_legible_from_24_lines_on(nodes):
     for lines in range(23, 100):  # tmux's status line takes one
-        heights = band_heights(nodes, lines)
-        assert (sum(heights), min(heights) >= LEGIBLE_HEIGHT) == (lines, True)
-    assert layout(nodes, 80, 5) is None
+        etcd, controlplane, *others = pane_heights(nodes, lines)
+        assert sum(band_heights(nodes, lines)) == lines
+        assert min(etcd, controlplane) >= SERVER_HEIGHT
+        assert (len(others), min(others) >= LEGIBLE_HEIGHT) == (nodes + 1, True)
+    assert layout(nodes, 80, 3) is None
+
+
+@pytest.mark.parametrize(
+    ("nodes", "heights"),
+    [(2, [5, 5, 9, 9, 9]), (3, [4, 3, 7, 7, 7, 9]), (4, [3, 3, 6, 6, 5, 5, 9])],
+)
+def test_the_nodes_get_more_rows_than_etcd_and_the_control_plane(nodes, heights):
+    assert pane_heights(nodes, 23) == heights
