@@ -50,10 +50,8 @@ def record(home: Path) -> dict[str, str]:
     """Start the nodes, send a packet between two of them, and return the text of the panes."""
     cluster = Podwire(home, name_with_free_block("demo"))
     cluster.env |= {"TMUX_TMPDIR": str(home), "SHELL": "/bin/sh", "PS1": "$ "}
-    started = cluster.run(
-        ["podwire", "demo", "--tmux", "--detach", "--name", cluster.name, *OPTIONS]
-    )
-    session = Session(cluster, shlex.split(started.out.splitlines()[-1])[1:-1])
+    cluster.run(["podwire", "demo", "--tmux", "--detach", "--name", cluster.name, *OPTIONS])
+    session = Session(cluster, shlex.split(cluster.status()["tmux_attach"])[:-1])
     try:
         session.wait_for("node-0", "via 172.17.4.202 dev tunl0")
         session.wait_for("node-1", "via 172.17.4.201 dev tunl0")
@@ -62,8 +60,7 @@ def record(home: Path) -> dict[str, str]:
         session.wait_for("node-1", "IP in IP")
         screens = session.screens()
     finally:
-        session.tmux("kill-server")
-        wait_for("the demo has cleaned up", lambda: not [*home.glob("podwire-demo-*")])
+        cluster.podwire("down")
     # Leave out the suggestions before the first prompt.
     screens["shell"] = screens["shell"][screens["shell"].index(f"$ {PING}") :]
     return screens

@@ -217,6 +217,8 @@ class ClusterStatus(TypedDict):
     cuts: NotRequired[list[dict[str, Any]]]
     # Also added by it: what attached tests have left that are no longer running.
     leftovers: NotRequired[list[str]]
+    # Also added by it: the shell command that attaches to the session of ``podwire demo --tmux``.
+    tmux_attach: NotRequired[str]
     # Separately started nodes that were stopped, until their Node objects are deleted.
     stopped: NotRequired[list[ComponentStatus]]
 

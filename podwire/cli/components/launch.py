@@ -29,7 +29,7 @@ VARIABLES: Final = (
     "PODWIRE_PROTOCOL_CPU_SECONDS",
     "PYTHONPATH",
 )
-# Set by ``podwire demo --tmux`` in the panes of components.
+# Set by ``podwire demo --tmux`` in the panes of components, to the socket of its tmux server.
 PANE_VARIABLE: Final = "_PODWIRE_DEMO_PANE"
 # The file that each engine creates in its containers.
 _ENGINES: Final = {"/run/.containerenv": "podman", "/.dockerenv": "docker"}
@@ -73,6 +73,7 @@ def in_terminal(
         variables={name: environ[name] for name in names if name in environ},
         password_variable=PASSWORD_VARIABLE if has_user else "",
         demo="running" if PANE_VARIABLE in environ else "",
+        tmux_socket=environ.get(PANE_VARIABLE, ""),
     )
 
 

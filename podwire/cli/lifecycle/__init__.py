@@ -6,5 +6,5 @@
 - ``nodes`` adds and removes nodes.
 - ``stop`` keeps a cluster's files, and ``down`` removes them; see also ``other_machines``.
 - ``demo`` and its variants run a cluster through the other subcommands; ``demo_overview`` uses
-  the Python API.
+  the Python API.  ``demo_session`` lets ``status`` and ``down`` find a demo in tmux.
 """

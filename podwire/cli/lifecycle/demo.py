@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents import networks
 from podwire.cli.components.show_option import add_show_option, shown_details
 from podwire.cli.env import client_environment
+from podwire.cli.lifecycle.demo_session import find_session
 from podwire.cluster.client.kubectl_lookup import advice, find_kubectl
 from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.state.directory import ClusterDirectory
@@ -109,6 +110,11 @@ def run(args: argparse.Namespace) -> int:
     # The demo ends with 'podwire down', which must not hit a cluster that it did not start.
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
+    if session := find_session(directory.path):
+        raise UsageError(
+            f"cluster {args.name!r} is already running in tmux; choose another with --name, "
+            f"or attach to it: {session.attach_command}"
+        )
     if directory.is_running():
         raise UsageError(f"cluster {args.name!r} is already running; choose another with --name")
     reject_existing(directory.path)

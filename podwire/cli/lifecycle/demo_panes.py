@@ -5,6 +5,7 @@ complete ones.
 
 The session has a private tmux server, which reads no configuration file and shares nothing with the
 user's sessions.  Run as a program, this module waits until that server exits, and then cleans up.
+Other subcommands find the session with ``demo_session.py``.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from podwire.cli.components import show_option
 from podwire.cli.components.launch import PANE_VARIABLE
 from podwire.cli.env import client_environment
 from podwire.cli.lifecycle import demo_pane_filter, demo_pane_layout
+from podwire.cli.lifecycle.demo_session import DemoSession
 from podwire.cluster.client.kubectl_lookup import find_kubectl
 from podwire.cluster.client.status import fetch_status
 from podwire.cluster.spec.cluster_file import load_spec
@@ -74,8 +76,8 @@ SHELL_HOOKS: Final = "shell"
 
 # The panes' scripts are constants: names and paths reach them only as arguments.
 _COMPONENT: Final = f"""
-export {PANE_VARIABLE}=1
-exited=$1 filter=$2; shift 2; trap : INT
+export {PANE_VARIABLE}="$1"
+exited=$2 filter=$3; shift 3; trap : INT
 {{
   trap : INT
   while "$@"; : >"$exited"; echo 'Press Enter to start it again.'; do read -r line; done
@@ -165,9 +167,9 @@ def run_session(
     assert cleaner is not None
     code = 0 if detach else tmux.attach()
     if tmux.run("list-sessions", check=False):
-        command_line = shlex.join(["tmux", *tmux.command[1:]])
+        session = DemoSession(cluster_directory(name), str(scratch / SOCKET))
         print(f"cluster {name!r} is running in tmux")
-        print(f"attach: {command_line} attach\nend:    {command_line} kill-server")
+        print(f"attach: {session.attach_command}\nend:    podwire down --name {name}")
         return code
     with contextlib.suppress(subprocess.TimeoutExpired):
         cleaner.wait(END_NOTICE_S)
@@ -223,7 +225,7 @@ def _add_components(tmux: Tmux, plan: ClusterPlan, scratch: Path, logs: str) -> 
     for title, arguments in _components(plan, scratch).items():
         how = ["split-window"] if panes else ["new-window", "-t", ":0", "-n", plan.spec.name]
         output_filter = python_command("-m", demo_pane_filter.__name__, title, logs)
-        options = (str(scratch / EXITED), shlex.join(output_filter))
+        options = (str(scratch / SOCKET), str(scratch / EXITED), shlex.join(output_filter))
         panes[title] = tmux.add_pane(how, title, _COMPONENT, *options, *podwire_command(*arguments))
         tmux.run("select-layout", "tiled")  # makes room for the next pane
     return panes

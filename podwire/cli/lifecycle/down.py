@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.cli.lifecycle.demo_session import find_session
 from podwire.cli.lifecycle.other_machines import OtherMachines
 from podwire.cli.running_cluster import add_name_option, run_async
 from podwire.cli.selection import note_selection
@@ -50,11 +51,18 @@ def run(args: argparse.Namespace) -> int:
 def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     """Stop the cluster, with ``keep`` of its state, and wait; False if it is not running.
 
-    Raises UsageError if the components were started one by one.
+    Raises UsageError if components were started one by one, and with ``keep`` for a demo in tmux.
     """
     name = directory.name
+    if session := find_session(directory.path):
+        if keep:
+            raise UsageError(
+                f"cluster {name!r} is a demo in tmux, which cannot be resumed; "
+                f"remove it with '{suggest('down')}'"
+            )
+        session.end()
     if not directory.is_running():
-        return False
+        return session is not None
     if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
         if not directory.is_running():
             return True  # the supervisor had already closed its socket, and has now exited
@@ -62,7 +70,8 @@ def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
         advice = f"stop each one in its terminal (Ctrl-C) or container{then}"
         if compose := compose_command(directory.path, "down", *([] if keep else ["-v"])):
             advice = f"run '{compose}'"
-        raise UsageError(f"the components of cluster {name!r} were started separately; {advice}")
+        components = "the demo has ended, but other components" if session else "the components"
+        raise UsageError(f"{components} of cluster {name!r} were started separately; {advice}")
     try:
         run_async(stop(directory, keep=keep))
     except TimeoutError:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines, router_lines
+from podwire.cli.lifecycle.demo_session import find_session
 from podwire.cli.lifecycle.health import (
     check_api_tls,
     check_etcd_writes,
@@ -36,6 +37,7 @@ from podwire.cluster.client.topology import active_faults, events_of
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.cluster.state.contents import ROSTER, has_attached_runs
 from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.home import cluster_directory
 from podwire.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_frames import OtherVersionError
@@ -60,6 +62,7 @@ if TYPE_CHECKING:
 
 # The Service of cluster DNS, unless a user's took its place.
 DNS_SERVICE: Final = "kube-system/kube-dns"
+ATTACH_LABEL: Final = "attach to the demo"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -170,7 +173,7 @@ async def _watch_machines(args: argparse.Namespace) -> None:
 
 
 async def _status(args: argparse.Namespace) -> ClusterStatus:
-    status = await fetch_status(args)
+    status = await _with_demo_session(args)
     # Without a supervisor, the status was just made from the answers of the components.
     if status["supervisor"] is not None:
         status = await _checked(args, status)
@@ -194,6 +197,19 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         await _add_counts(status, active)
     if status["supervisor"] is None:
         status["topology"]["faults"][:0] = [each.to_json() for each in active]
+    return status
+
+
+async def _with_demo_session(args: argparse.Namespace) -> ClusterStatus:
+    """Fetch the status, and add the way to a demo in tmux to it, or to the UsageError."""
+    try:
+        status = await fetch_status(args)
+    except UsageError as error:
+        if session := find_session(cluster_directory(args.name)):
+            raise UsageError(f"{error}\n{ATTACH_LABEL}: {session.attach_command}") from None
+        raise
+    if session := find_session(Path(status["directory"])):
+        status["tmux_attach"] = str(session.attach_command)
     return status
 
 
@@ -290,6 +306,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     if faults:
         print("", *map(printable, faults), sep="\n")
     print(f"\nkubeconfig: {status['kubeconfig']}")
+    if "tmux_attach" in status:
+        print(printable(f"{ATTACH_LABEL}: {status['tmux_attach']}"))
     for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in components}):
         if service != DNS_SERVICE:
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"

@@ -49,6 +49,8 @@ class Terminal(NamedTuple):
     password_variable: str = ""
     # The state of the session, if the shell is a component's pane of ``podwire demo --tmux``.
     demo: Literal["", "running", "ended"] = ""
+    # The socket of that session's tmux server.  Records that were stored before 0.8.0 have none.
+    tmux_socket: str = ""
 
 
 class Container(NamedTuple):

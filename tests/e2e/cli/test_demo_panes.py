@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -23,6 +24,11 @@ pytestmark = [
     pytest.mark.e2e,
     pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed"),
 ]
+
+
+def attach_command(output: str) -> str:
+    [command] = re.findall(r"attach[a-z ]*: (.*)", output)
+    return str(command)
 
 
 def check_the_pane_of_a_node(podwire: Podwire, tmux: list[str]) -> None:
@@ -53,9 +59,9 @@ def check_a_small_terminal(podwire: Podwire, tmux: list[str]) -> None:
     wait_for("the claims", lambda: len(re.findall(claim, podwire.run(etcd).out)) == 2)
     assert "\x1b[32mblock claimed" in podwire.run(etcd).out
     sizes = [*tmux, "list-panes", "-t", ":0", "-F", "#{pane_height}"]
-    wait_for("the layout", lambda: podwire.run(sizes).out.split() == ["6", "6", "6", "6", "8"])
+    wait_for("the layout", lambda: podwire.run(sizes).out.split() == ["4", "4", "8", "8", "8"])
     podwire.run([*tmux, "resize-window", "-t", ":0", "-x", "160", "-y", "44"])
-    wait_for("the first layout", lambda: podwire.run(sizes).out.split()[-1] == "13")
+    wait_for("the first layout", lambda: podwire.run(sizes).out.split()[-1] == "12")
 
 
 def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_path: Path) -> None:
@@ -68,7 +74,7 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
     (step,) = read_section("terminals", "All terminals in one window").steps
     options = ("--name", podwire.name, "--detach", "--expiry", "90s")
     out = podwire.run([*shlex.split(step.commands[0]), *options]).out
-    tmux = shlex.split(out.splitlines()[-1])[1:-1]
+    tmux = shlex.split(attach_command(out))[:-1]
     try:
         titles = podwire.run([*tmux, "list-panes", "-F", "#{pane_title}"]).out.split()
         assert titles == ["etcd", "controlplane", "node-0", "node-1", "shell"]
@@ -97,6 +103,35 @@ def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path, tmp_pa
         wait_for("all files are removed", lambda: not [*odd.iterdir()])
     finally:
         podwire.run([*tmux, "kill-server"], check=False)
+
+
+def test_status_leads_back_to_the_session_and_down_ends_only_that(home: Path) -> None:
+    odd = home / "a $b '"
+    odd.mkdir()
+    podwire = Podwire(odd, name_with_free_block("t"))
+    podwire.env |= {"TMUX_TMPDIR": str(odd), "SHELL": "/bin/sh"}
+    attach = attach_command(podwire.podwire("demo", "--tmux", "--detach", "--nodes", "1").out)
+    tmux, users_tmux = shlex.split(attach)[:-1], ["tmux", "-S", str(home / "own")]
+    try:
+        podwire.run([*users_tmux, "-f", os.devnull, "new-session", "-d", "-s", podwire.name])
+        assert attach_command(podwire.podwire("status").out) == attach
+        assert podwire.status()["tmux_attach"] == attach
+        assert attach_command(podwire.podwire("demo", "--tmux", check=False).err) == attach
+        assert "podwire down" in podwire.podwire("stop", check=False).err
+        titles = podwire.run([*tmux, "list-panes", "-F", "#{pane_title} #{pane_left}"]).out
+        assert titles.splitlines() == ["etcd 0", "controlplane 0", "node-0 81", "shell 0"]
+
+        for pane in (":0.2", ":0.1"):
+            podwire.run([*tmux, "send-keys", "-t", pane, "C-c"])
+        wait_for("only etcd runs", lambda: podwire.podwire("status", check=False).code == 2)
+        assert attach_command(podwire.podwire("status", check=False).err) == attach
+
+        assert podwire.podwire("down").out == f"cluster {podwire.name!r} is down\n"
+        assert not [*odd.iterdir()]
+        podwire.run([*users_tmux, "has-session", "-t", podwire.name])
+    finally:
+        for server in (tmux, users_tmux):
+            podwire.run([*server, "kill-server"], check=False)
 
 
 @pytest.mark.parametrize(

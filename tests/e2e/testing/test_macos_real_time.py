@@ -67,7 +67,7 @@ def test_the_demo_passes(podwire: Podwire) -> None:
 def test_components_run_in_terminals(podwire: Podwire) -> None:
     podwire.env["SHELL"] = "/bin/sh"
     out = podwire.podwire("demo", "--tmux", "--detach", "--nodes", "2").out
-    tmux = shlex.split(out.splitlines()[-1])
+    tmux = shlex.split(out.splitlines()[-2])
     tmux = tmux[tmux.index("tmux") : -1]
     try:
         address = podwire.status()["nodes"][1]["ip"]
