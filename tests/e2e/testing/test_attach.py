@@ -23,6 +23,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.testing.attached.leftovers import describe_leftovers
 from podwire.testing.objects import Objects
+from tests.support import builders
 from tests.support.claims import pod_with_claims
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for
@@ -453,8 +454,11 @@ async def test_a_runs_faults_count_packets_and_fail_after_a_miss(user: User) -> 
         with pytest.raises(AssertionError, match="never began"):
             async with cluster.schedule([{"at": "1h", "cut": ["client", "web"]}]):
                 await cluster.exec("client", "curl", "-m", "5", "http://web")
-        async with cluster.impair("client", "web", delay="1ms", may_miss=True) as probed:
-            wait_for("the client's probe", lambda: probed.cluster_packets > 5)
+        probe = {"exec": {"command": ["curl", "-sI", "http://web"]}, "periodSeconds": 1}
+        await cluster.apply(builders.pod("prober", container={"readinessProbe": probe}))
+        await cluster.wait("pod/prober")
+        async with cluster.impair("prober", "web", delay="1ms", may_miss=True) as probed:
+            wait_for("the pod's probe", lambda: probed.cluster_packets > 5)
         assert probed.packets == 0
 
 
