@@ -82,14 +82,14 @@ def test_the_commands_install_the_range_and_the_tunnel(
 
 def test_the_mode_always_gives_a_vxlan_packet(shell: Shell) -> None:
     (shell.directory / "examples").symlink_to(ROOT / "examples")
-    *steps, _for_the_operator = read_section("calico", "Getting a VXLAN packet").steps
+    *steps, _for_the_operator = read_section("system-pods", "Getting a VXLAN packet").steps
     follow(Page(tuple(steps), ()), "stock", shell)
 
 
 @pytest.mark.thorough(repeats="test_the_mode_always_gives_a_vxlan_packet")
 def test_the_operator_follows_the_documented_change_to_vxlan(shell: Shell) -> None:
     *install, remove = read_section("calico", "Installing Calico yourself").steps[-1].commands
-    change = read_section("calico", "Getting a VXLAN packet").steps[-1]
+    change = read_section("system-pods", "Getting a VXLAN packet").steps[-1]
     route = "until podwire exec node-0 -- ip route | grep 'dev {} proto 80'; do sleep 1; done"
     steps = (
         Step((*install, route.format("eth0"))),
