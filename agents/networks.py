@@ -58,6 +58,8 @@ _VERBS: Final = {
 
 NAMES: Final = tuple(_NETWORKS)
 DEFAULT: Final = "flannel"
+# Those that have a ``Network.manifest``.
+INSTALLABLE: Final = (DEFAULT, "calico")
 # The pod networks that send each packet straight to its destination's node.
 WITHOUT_RELAYS: Final = ("flannel", "calico")
 # The network that can give pods the addresses that they have in another cluster.

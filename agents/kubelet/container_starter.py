@@ -73,6 +73,8 @@ class ContainerStarter:
         spec = as_run(spec, pulled)
         await node.role.gate.until_open()
         try:
+            if pulled.refusal:
+                raise ContainerConfigError(pulled.refusal)
             node.containers.check(self.pod, spec, pulled.image)
             if state.reason:  # it has exited, or could not be created
                 await node.content.reread_variables(self.pod)

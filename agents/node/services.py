@@ -233,8 +233,9 @@ class Services:
 
     async def _run_network(self, run_network: RunNetwork) -> None:
         if self.system_pods is not None and self.awaits_network:
-            name = self.config.pod_network.name
-            self._env.log.info("%s starts with its pod; the node is NotReady until then", name)
+            names = [self.config.pod_network.name, *(x.network for x in self.config.alternatives)]
+            text = "%s starts with its pod; the node is NotReady until then"
+            self._env.log.info(text, " or ".join(names))
             await self.system_pods.has_network.wait()
         await run_network(self._daemon_env)
 
@@ -466,7 +467,7 @@ class Services:
         )
 
     def _system_image(self, pod: PodSpec, spec: ContainerSpec) -> PulledImage | None:
-        """Return the image of a system container, or the placeholder for a network's image."""
+        """Return the image of a system container, or what replaces another image of a network."""
         if self.system_pods is not None and (own := self.system_pods.image_of(pod, spec)):
             return own
         if (installed := of_image(spec.image)) not in BUILT_IN:

@@ -53,3 +53,17 @@ def differences(one: Object, other: Object) -> Iterator[tuple[tuple[str, ...], A
 def shown(value: Any) -> str:
     """Write the value of a field for a message."""
     return "unset" if value is None else json.dumps(value, ensure_ascii=False, default=str)
+
+
+def with_changed_lines(
+    data: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]
+) -> dict[str, str]:
+    """Apply a change of default texts to a ConfigMap's data, except to the lines that were edited.
+
+    The texts in ``before`` and ``after`` must correspond line by line.
+    """
+    changed = dict(data)
+    for key in data.keys() & before.keys():
+        lines = dict(zip(before[key].split("\n"), after[key].split("\n"), strict=True))
+        changed[key] = "\n".join(lines.get(line, line) for line in data[key].split("\n"))
+    return changed

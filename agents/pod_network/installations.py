@@ -1,6 +1,6 @@
-"""Explains what a pod network's upstream manifest does in a cluster, whose network is built in.
+"""Decides which pod network the user's manifests select, and explains those without effect.
 
-The API server's warning, the Event of a placeholder and the note of diagnosis share these texts.
+The API server's warning, the status of a pod and the note of diagnosis share these texts.
 """
 
 from __future__ import annotations
@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
+from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-    from podwire.emulator.host.control.node_state import SystemPodState
+    from podwire.agents.node_base.core.system_pod import SystemPod
+    from podwire.agents.pod_network.settings import Network
+    from podwire.emulator.host.control.node_state import Launcher, SystemPodState
     from podwire.emulator.kube.apimachinery.objects import Object
 
 IDLE: Final = "network-idle"
@@ -34,7 +37,7 @@ _IMAGES: Final = {
     OPERATOR_IMAGE: "calico",
     **{f"{x}/weave-{y}": "weave" for x in ("weaveworks", "rajchaudhuri") for y in ("kube", "npc")},
 }
-# The networks whose images run as placeholders.
+# The networks whose images the nodes recognize.
 BUILT_IN: Final = frozenset(_IMAGES.values())
 _OTHER_IMAGES: Final = {
     "cilium/cilium": "cilium",
@@ -67,6 +70,52 @@ def networks_of(images: Iterable[str]) -> list[str]:
     return [CANAL] if {"calico", "flannel"} <= {*found} else found
 
 
+def _images(workload: Object) -> Iterator[str]:
+    containers = items(workload, "spec", "template", "spec", "containers")
+    return (str(each.get("image")) for each in containers)
+
+
+def is_operator(deployment: Object) -> bool:
+    """Return whether a Deployment runs Calico's operator."""
+    return OPERATOR_IMAGE in map(short_name, _images(deployment))
+
+
+def installed_networks(
+    pods: Mapping[str, SystemPod], daemon_sets: Iterable[Object], deployments: Iterable[Object]
+) -> list[str]:
+    """Return the networks of ``pods`` whose DaemonSet or operator exists, in that order."""
+    places = {(namespace_of(each), name_of(each)) for each in daemon_sets if not is_deleting(each)}
+    has_operator = any(is_operator(each) and not is_deleting(each) for each in deployments)
+    return [
+        network
+        for network, pod in pods.items()
+        if any((namespace, pod.name) in places for namespace in (pod.namespace, *pod.namespaces))
+        or (has_operator and network == of_image(OPERATOR_IMAGE))
+    ]
+
+
+def choose_network(current: str, installed: Sequence[str]) -> str:
+    """Return the network to run: the current one, until it is removed and another is installed."""
+    return current if current in installed or not installed else installed[0]
+
+
+class Alternative(NamedTuple):
+    """A network that the user may install instead: its DaemonSet, and the URL of its manifest."""
+
+    network: str
+    daemon_set: str
+    manifest: str
+
+
+def alternatives_to(current: Network, installable: Iterable[Network]) -> tuple[Alternative, ...]:
+    """Describe the other networks that a manifest can select."""
+    return tuple(
+        Alternative(each.name, f"{pod.namespace}/{pod.name}", each.manifest.url)
+        for each in installable
+        if each.name != current.name and each.manifest and (pod := each.system_pod())
+    )
+
+
 class Running(NamedTuple):
     """A cluster's network; ``system_pods`` has the namespace and name of each such DaemonSet."""
 
@@ -74,6 +123,10 @@ class Running(NamedTuple):
     system_pods: Collection[tuple[str, str]] = ()
     # If False, the user installs the network.
     is_supplied: bool = True
+    alternatives: Sequence[Alternative] = ()
+    # Whether its manifest is installed; that matters only with ``alternatives``.
+    is_installed: bool = True
+    launcher: Launcher = "up"
 
     @property
     def has_operator(self) -> bool:
@@ -83,20 +136,7 @@ class Running(NamedTuple):
     def explain(self, installed: str) -> tuple[str, str]:
         """Return why a network's pods that are not system pods have no effect, and the remedy."""
         if installed != self.network:
-            cause = f"{installed} is idle, because this cluster runs the built-in {self.network}"
-            if not self.is_supplied:
-                cause = f"{installed} is idle, because this cluster was created for {self.network}"
-            if installed == CANAL:
-                return cause, "The built-in flannel (--network flannel) is Canal's equivalent"
-            if installed not in BUILT_IN:
-                return cause, f"Podwire does not emulate {installed}; delete its manifest"
-            kind = _KIND_OPTIONS.get(installed)
-            if not self.is_supplied:
-                option = "--no-install-network" if kind else "--system-pods"
-                command = f"podwire up --network {installed} {option}"
-                return cause, f"To use {installed}, replace the cluster with that of '{command}'"
-            remedy = f"To use {installed}, create the cluster with --network {installed}"
-            return cause, f"{remedy} --system-pods" + (f", or {kind}" if kind else "")
+            return self._explain_other(installed)
         cause = f"the built-in {installed} already runs and does not follow this manifest"
         if self.system_pods:
             namespace, name = [*self.system_pods][-1]
@@ -106,14 +146,44 @@ class Running(NamedTuple):
             return cause, f"To configure {installed}, edit DaemonSet {namespace}/{name}"
         return cause, f"To run {installed} in these pods, create the cluster with --system-pods"
 
+    def _explain_other(self, installed: str) -> tuple[str, str]:
+        for other in (each for each in self.alternatives if each.network == installed):
+            if self.is_installed:
+                return (
+                    f"{installed} does not run while {self.network} is installed",
+                    f"Delete {self.network}'s manifest, and the nodes restart with {installed}",
+                )
+            return (
+                f"{installed} runs once the nodes have restarted for DaemonSet {other.daemon_set}",
+                "Wait a moment, or install it with that namespace and name",
+            )
+        names = " or ".join(sorted([self.network, *(each.network for each in self.alternatives)]))
+        cause = f"{installed} does not run, because this cluster's network is {names}"
+        if installed == CANAL:
+            return cause, "The built-in flannel (--network flannel) is Canal's equivalent"
+        if installed not in BUILT_IN:
+            return cause, f"Podwire does not emulate {installed}; delete its manifest"
+        return cause, f"To use {installed}, {self._how_to_select(installed)}"
+
+    def _how_to_select(self, network: str) -> str:
+        kind = _KIND_OPTIONS.get(network)
+        if self.is_supplied or kind is None:
+            creation = f"create the cluster with --network {network} --system-pods"
+            return f"{creation}, or {kind}" if kind else creation
+        if self.launcher == "compose":
+            return f"run 'PODWIRE_NETWORK={network} docker compose up --detach'"
+        if self.launcher == "terminals":
+            return f"restart the control plane with --network {network}"
+        command = f"podwire up --network {network} --no-install-network"
+        return f"replace the cluster with that of '{command}'"
+
     def reasons(self, daemon_set: Object) -> Iterator[Reason]:
         """Yield a reason for each network that a DaemonSet installs without effect."""
         namespace, name = namespace_of(daemon_set), name_of(daemon_set)
         is_operated = self.has_operator and (namespace, name) == (OPERATOR_NAMESPACE, "calico-node")
         if is_operated or (namespace, name) in self.system_pods:
             return
-        containers = items(daemon_set, "spec", "template", "spec", "containers")
-        for installed in networks_of(str(each.get("image")) for each in containers):
+        for installed in networks_of(_images(daemon_set)):
             clause, remedy = self.explain(installed)
             cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
             kind = NOT_APPLIED if installed == self.network else IDLE
@@ -131,7 +201,13 @@ class Running(NamedTuple):
 def running_of(network: str, states: Sequence[SystemPodState]) -> Running:
     """Describe a cluster by what its nodes report."""
     places = dict.fromkeys((each["namespace"], each["name"]) for each in states)
-    return Running(network, places, not any(each["manifest"] for each in states))
+    own = [each for each in states if each["manifest"]]
+    if not own:
+        return Running(network, places)
+    # JSON has turned them into lists.
+    alternatives = [Alternative(*each) for each in own[0]["alternatives"]]
+    is_installed = not all(each["is_awaited"] for each in own)
+    return Running(network, places, False, alternatives, is_installed, own[0]["launcher"])
 
 
 def without_effect(

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from podwire.agents.node_base.fault_store import FaultStore
     from podwire.agents.node_base.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network
+    from podwire.agents.pod_network.installations import Alternative
     from podwire.emulator.base.eras import Era
+    from podwire.emulator.host.control.node_state import Launcher
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.aio.stack_servers import Via
@@ -167,6 +169,9 @@ class NodeConfig:
     reports_host_port: bool = False
     # If False, nothing of the pod network exists until the user's pod for it runs.
     installs_network: bool = True
+    # The other networks with which the node restarts if the user installs them.
+    alternatives: tuple[Alternative, ...] = ()
+    launcher: Launcher = "up"
 
     @property
     def machine(self) -> Machine:

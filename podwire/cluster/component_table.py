@@ -144,15 +144,18 @@ class ComponentTable:
         )
 
     def _component(self, child: Child) -> Component:
+        plan = self._plan.with_network(child.network) if child.network else self._plan
         if child.node is not None:
             from podwire.cluster.components.nodes import added_machine
 
-            return added_machine(self._plan, child.node)
-        if child.changes is not None:
+            return added_machine(plan, child.node)
+        is_planned_node = child.component in self._nodes
+        if child.changes is not None or (is_planned_node and plan is not self._plan):
             from podwire.cluster.components.nodes import node_after_changes
 
-            return node_after_changes(self._plan, child.changes, child.component)
-        if child.component in self._nodes:
+            changes = child.changes or {"left": (), "joined": ()}
+            return node_after_changes(plan, changes, child.component)
+        if is_planned_node:
             return self._nodes[child.component]
         if child.component in SPANNING_ROLES:
             module = importlib.import_module(_SPANNING_MODULES[child.component])
@@ -167,6 +170,4 @@ class ComponentTable:
             return functools.partial(process.run, self._plan, child)
         from podwire.cluster.components import control_plane_process
 
-        return functools.partial(
-            control_plane_process.run, self._plan, self._listener, self._dashboard
-        )
+        return functools.partial(control_plane_process.run, plan, self._listener, self._dashboard)

@@ -38,6 +38,8 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         "create": [],
         "manifest": manifest,
         "is_awaited": bool(manifest) and not pods.has_network.is_set(),
+        "alternatives": [*config.alternatives] if manifest else [],
+        "launcher": config.launcher,
     }
     if start is None:
         state["create"] = (

@@ -1,6 +1,7 @@
 """Runs the containers of networks' upstream manifests that are not those of system pods.
 
-One that corresponds to a built-in daemon has that daemon's probes.  The others have no probes.
+Only those of the network that runs start, as placeholders for work that the cluster does.  One that
+corresponds to a built-in daemon has that daemon's probes.  The others have no probes.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from podwire.emulator.userland.images.stand_in import stand_in
 if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.node.services import Services
+    from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.workloads.context import ContainerContext
@@ -31,8 +33,11 @@ def placeholder(
     """Return what runs in place of an image of the network ``installed``."""
     config, network, unit = services.config, services.pods, services.faults.programs.unit
     assert network is not None
+    if refusal := _refusal(services, installed, pod):
+        pulled = pulled_image(spec, stand_in, {})
+        return pulled and pulled._replace(refusal=refusal)
     is_init = spec in pod.init_containers and not spec.always_restarted
-    has_daemon = not is_init and _has_daemon(config, installed, pod, spec)
+    has_daemon = not is_init and _has_daemon(config, pod, spec)
 
     async def run(ctx: ContainerContext) -> int:
         assert services.kubelet is not None
@@ -65,35 +70,60 @@ def placeholder(
     return pulled and pulled._replace(is_placeholder=True)
 
 
+def _refusal(services: Services, installed: str, pod: PodSpec) -> str:
+    """Return why a pod must not start, which would suggest that its network runs; or ""."""
+    config = services.config
+    if networks_of(each.image for each in pod.containers) == [CANAL]:
+        installed = CANAL
+    # Where the user installs the network, only its system pods run its daemons.
+    is_misplaced = not config.installs_network and any(
+        _has_daemon(config, pod, each) for each in pod.containers
+    )
+    is_system_pod = any(each.owns(pod.obj) for each in _system_pods(config))
+    if installed == config.pod_network.name and (is_system_pod or not is_misplaced):
+        return ""
+    return ". ".join(_running(services).explain(installed))
+
+
 def _warning(services: Services, installed: str, pod: PodSpec, spec: ContainerSpec) -> str:
     """Return how the cluster differs from what a container asks for, or ""."""
     config = services.config
     system = config.pod_network.system_pod()
-    is_followed = config.system_pods and installed == config.pod_network.name
-    if is_followed and system is not None and spec.name in system.companions:
+    if config.system_pods and system is not None and spec.name in system.companions:
         assert services.kubelet is not None
         container = next(each for each in _containers(pod) if each["name"] == spec.name)
         lookup = functools.partial(services.kubelet.content.data_of, pod)
         ignored = "; ".join(ignored_variables(container, system.companions[spec.name], lookup))
         return ignored and f"these settings have no effect: {ignored}"
-    is_canal = networks_of(each.image for each in pod.containers) == [CANAL]
-    return ". ".join(_running(config).explain(CANAL if is_canal else installed))
+    return ". ".join(_running(services).explain(installed))
 
 
 def _containers(pod: PodSpec) -> list[Object]:
     return [*pod.obj["spec"]["containers"], *(pod.obj["spec"].get("initContainers") or ())]
 
 
-def _has_daemon(config: NodeConfig, installed: str, pod: PodSpec, spec: ContainerSpec) -> bool:
+def _has_daemon(config: NodeConfig, pod: PodSpec, spec: ContainerSpec) -> bool:
     """Whether the container would run a daemon of this node if it were in a system pod."""
     system = config.pod_network.system_pod()
-    if system is None or installed != config.pod_network.name:
+    if system is None:
         return False
     is_known = any(each.name == spec.name for each in system.containers)
     return is_known and bool(pod.obj["spec"].get("hostNetwork"))
 
 
-def _running(config: NodeConfig) -> Running:
-    pods = system_pods(config.pod_network, config.proxy_mode, config.era)
-    names = [(each.namespace, each.name) for each in pods if config.system_pods]
-    return Running(config.pod_network.name, names, config.installs_network)
+def _system_pods(config: NodeConfig) -> tuple[SystemPod, ...]:
+    if not config.system_pods:
+        return ()
+    return system_pods(config.pod_network, config.proxy_mode, config.era)
+
+
+def _running(services: Services) -> Running:
+    config = services.config
+    return Running(
+        config.pod_network.name,
+        [(each.namespace, each.name) for each in _system_pods(config)],
+        config.installs_network,
+        config.alternatives,
+        services.system_pods is not None and services.system_pods.has_network_pod,
+        config.launcher,
+    )

@@ -128,15 +128,24 @@ class SystemPods:
         for pod in self.systems:
             units = (unit for each in pod.containers for unit in each.units)
             down = [each for each in units if each in programs.held.difference(programs.unused)]
-            if (manifest := self.manifest_of(pod)) and self._is_missing(pod):
-                name = self._config.pod_network.name
-                yield f"{AWAITS_NETWORK} {name} (kubectl apply -f {manifest})"
+            is_missing = bool(self.manifest_of(pod)) and self._is_missing(pod)
+            if is_missing and not self.has_network.is_set():
+                yield f"{AWAITS_NETWORK} {self._installations(pod)}"
             elif down := [each for each in down if not programs.is_crashed(each)]:
-                yield (
+                problem = (
                     f"{' and '.join(down)} {'are' if down[1:] else 'is'} not running: DaemonSet "
                     f"{pod.name} has no running container for {'them' if down[1:] else 'it'} on "
                     f"this node (kubectl -n {pod.namespace} get pods -o wide)"
                 )
+                if is_missing and self._config.alternatives:
+                    problem += f"; if you have deleted it, install {self._installations(pod)}"
+                yield problem
+
+    def _installations(self, system: SystemPod) -> str:
+        """Name the networks that the user can install, each with its command."""
+        urls = {self._config.pod_network.name: self.manifest_of(system)}
+        urls |= {each.network: each.manifest for each in self._config.alternatives}
+        return " or ".join(f"{name} (kubectl apply -f {url})" for name, url in urls.items())
 
     def manifest_of(self, system: SystemPod) -> str:
         """Return the URL of a DaemonSet's manifest if the user installs it, and otherwise ""."""
@@ -144,11 +153,14 @@ class SystemPods:
         is_supplied = self._config.installs_network or system.name == KUBE_PROXY
         return "" if is_supplied or manifest is None else manifest.url
 
+    @property
+    def has_network_pod(self) -> bool:
+        """Whether the pod network's DaemonSet has a pod on this node."""
+        return not self._is_missing(self.systems[-1])
+
     def _is_missing(self, system: SystemPod) -> bool:
-        """Whether the network has not run since the boot, and has no pod on this node."""
-        if self.has_network.is_set() or not self._has_kubelet.is_set():
-            return False
-        return find_worker(system, self._kubelet) is None
+        """Whether a DaemonSet is known to have no pod on this node."""
+        return self._has_kubelet.is_set() and find_worker(system, self._kubelet) is None
 
     def _restart_now(self, unit: str) -> None:
         """End the backoff of a container whose daemon was healed."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NotRequired, Required, TypedDict
+from typing import TYPE_CHECKING, Final, Literal, NotRequired, Required, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.base.lapses import LapseRecord
@@ -10,6 +10,9 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.dns_review import PodResolver
     from podwire.emulator.host.control.node_changes import NodeChange
     from podwire.emulator.host.control.reasons import Reason
+
+# How the user has started a cluster's components.
+Launcher = Literal["up", "terminals", "compose"]
 
 # The values of ``NodeState.link_problems``, each with a predicate for "the link".
 LINK_PROBLEMS: Final = {
@@ -420,6 +423,9 @@ class SystemPodState(TypedDict):
     # since the node booted.  Otherwise "" and False.
     manifest: str
     is_awaited: bool
+    # The name, DaemonSet and manifest of each network that the user may install instead.
+    alternatives: list[tuple[str, str, str]]
+    launcher: Launcher
 
 
 class SharedSettings(TypedDict):

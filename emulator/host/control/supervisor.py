@@ -79,6 +79,10 @@ class SupervisorClient(TypedClient):
         warning = await self._call(SupervisorMethod.REMOVE_NODE, node=node, volumes=[*volumes])
         return cast("str | None", warning)
 
+    async def switch_network(self, network: str) -> None:
+        """Begin to restart the nodes with the pod network that the user has installed."""
+        await self._call(SupervisorMethod.SWITCH_NETWORK, network=network)
+
     async def laptop(self) -> str:
         """Start the laptop unless it is running, and return its control address."""
         return cast("str", await self._call(SupervisorMethod.LAPTOP))

@@ -142,6 +142,8 @@ class PulledImage(NamedTuple):
     image_id: str
     image: Image
     is_placeholder: bool = False
+    # Why no container can be created from it on this node, or "".
+    refusal: str = ""
 
     @property
     def repo_digest(self) -> str:

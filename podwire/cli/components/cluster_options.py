@@ -136,7 +136,8 @@ def request_with(name: str | None, settings: SharedSettings, *, is_open: bool | 
     return Request(
         settings.text,
         name,
-        network=settings.network,
+        network=None if settings.follows_manifests else settings.network,
+        installed_network=settings.network if settings.follows_manifests else None,
         etcd_endpoints=settings.etcd_endpoints,
         etcd_access=settings.etcd_access,
         is_open=is_open,
@@ -175,6 +176,8 @@ def place_components(
     """Return the plan with the host addresses and ports of these settings."""
     directory, loopback_range = cluster_directory(spec.name), preferred_range(spec.name)
     plan = make_plan(spec, directory, loopback_range, sockets, settings.moved_ports)
+    is_in_compose = bool(os.environ.get("PODWIRE_COMPOSE_SERVICE"))
+    plan = dataclasses.replace(plan, launcher="compose" if is_in_compose else "terminals")
     if settings.server is None:
         return plan
     host, port = _server(settings.server)

@@ -117,11 +117,15 @@ def _prepare(plan: ClusterPlan, settings: SharedSettings, listen_host: str) -> C
     from podwire.cluster.state.issuance import write_credentials
     from podwire.map.feeds import with_feeds
 
+    async def switch_nodes(network: str) -> None:
+        write_settings(plan, settings._replace(network=network))
+
     if not _is_running(plan):
         # Before the credentials, for which the nodes wait.
         write_settings(plan, settings)
     credentials = write_credentials(plan)
-    config = with_dns_spread(controlplane_config(plan, credentials, with_feeds), plan)
+    config = controlplane_config(plan, credentials, with_feeds, switch_nodes)
+    config = with_dns_spread(config, plan)
     record = RecordKeeper(plan.spec, functools.partial(copy_record, plan.directory))
     apiserver = dataclasses.replace(config.apiserver, listen_host=listen_host)
     print(f"kubeconfig: {plan.kubeconfig}", flush=True)
@@ -141,6 +145,7 @@ async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) ->
     """Run the control plane, and the control socket that ``podwire status`` asks."""
     from podwire.cluster.components.control_plane_lock import LockLostError
     from podwire.cluster.components.controlplane import run_controlplane
+    from podwire.cluster.components.network_choice import NetworkChoice
     from podwire.emulator.host.sockets.control import ControlServer
 
     serving = False
@@ -151,7 +156,9 @@ async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) ->
         env.on_ready(info)
 
     async def status(call: Call) -> dict[str, Any]:
-        return {**status_of(plan), "ready": serving}
+        network = config.network
+        current = plan.with_network(network.name) if isinstance(network, NetworkChoice) else plan
+        return {**status_of(current), "ready": serving}
 
     control = ControlServer({ServerMethod.STATUS: status}, env.log)
     try:

@@ -94,8 +94,10 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     advice = kubectl_lookup.advice()
     kubectl = "kubectl" if advice is None else f"podwire kubectl{name}"
     installation = ""
-    if network.manifest is not None and not plan.spec.installs_network:
-        installation = f"  {kubectl} apply -f {network.manifest.url}   # makes the nodes Ready\n"
+    for each in () if plan.spec.installs_network else plan.spec.possible_networks:
+        if each.manifest is not None:
+            comment = f"or {each.name} instead" if installation else "makes the nodes Ready"
+            installation += f"  {kubectl} apply -f {each.manifest.url}   # {comment}\n"
     texts = (joining, graph_note(plan.spec), advice, lifetime.description())
     notes = "".join(f"\n{note}\n" for note in texts if note)
     result = f"Cluster {plan.spec.name!r} is up"

@@ -23,6 +23,7 @@ from podwire.cluster.state.credentials import (
     Credentials,
 )
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener, listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.kube.client.config import KubeConfig
@@ -35,9 +36,11 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
     from podwire.agents.apiserver.journal.core.log import Journal
+    from podwire.agents.controllers.notemulated.core import Check
     from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork
     from podwire.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.cluster.components.network_choice import SwitchNodes
     from podwire.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
 
@@ -77,9 +80,17 @@ async def run(
     gc.freeze()
     gc.set_threshold(COLLECT_AFTER)
     gc.enable()
-    config = controlplane_config(plan, Credentials.read(plan.pki), dashboard)
+    supervisor = functools.partial(SupervisorClient, plan.socket("supervisor"))
+    switch_nodes = functools.partial(ask_supervisor, supervisor)
+    config = controlplane_config(plan, Credentials.read(plan.pki), dashboard, switch_nodes)
     config = dataclasses.replace(config, record=RecordKeeper(plan.spec))
     await controlplane.run_controlplane(config, env, listener, local)
+
+
+async def ask_supervisor(connect: Callable[[], SupervisorClient], network: str) -> None:
+    """Have the supervisor restart the nodes with another pod network."""
+    async with connect() as supervisor:
+        await supervisor.switch_network(network)
 
 
 def _listen_locally(plan: ClusterPlan) -> socket.socket | None:
@@ -126,23 +137,69 @@ def _open_journal(plan: ClusterPlan) -> Journal:
 
 
 def controlplane_config(
-    plan: ClusterPlan, credentials: Credentials, dashboard: Dashboard | None = None
+    plan: ClusterPlan,
+    credentials: Credentials,
+    dashboard: Dashboard | None = None,
+    switch_nodes: SwitchNodes | None = None,
 ) -> ControlPlaneConfig:
-    from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, alias_groups
+    """Return the configuration; without ``switch_nodes``, manifests cannot select the network."""
+    if plan.spec.installable and switch_nodes is not None:
+        from podwire.cluster.components.network_choice import Candidate, with_choice
+
+        candidates = {}
+        for name in (each.name for each in plan.spec.installable):
+            variant = plan.with_network(name)
+            fixed = _with_fixed_network(variant, credentials)
+            candidates[name] = Candidate(
+                fixed, _warnings(variant, fixed.network, is_installed=False)
+            )
+        config = with_choice(candidates, plan.spec.network.name, switch_nodes)
+    else:
+        config = _with_fixed_network(plan, credentials)
+    if dashboard is None:
+        return config
+    return dataclasses.replace(config, apiserver=dashboard(config.apiserver, plan.spec.name))
+
+
+def _warnings(plan: ClusterPlan, network: ControlPlaneNetwork, *, is_installed: bool) -> Check:
+    """Return the check for the parts of objects that have no effect in this cluster."""
+    from podwire.agents.apiserver.config import alias_groups
     from podwire.agents.controllers.notemulated.core import findings
-    from podwire.agents.pod_network.installations import Running
+    from podwire.agents.pod_network.installations import Running, alternatives_to
+
+    spec = plan.spec
+    definitions = (*network.definitions, *network.default_definitions)
+    groups = {each["spec"]["group"] for each in definitions}
+    running = Running(
+        spec.network.name,
+        [(each.namespace, each.name) for each in _system_pods(plan)],
+        spec.installs_network,
+        alternatives_to(spec.network, spec.installable),
+        is_installed,
+        plan.launcher,
+    )
+    return functools.partial(
+        findings,
+        network,
+        own_groups=groups.union(alias_groups(network.storage_roots)),
+        has_routers=any(not machine.has_kubelet for machine in spec.machines),
+        has_ipv6=6 in spec.families,
+        running=running,
+    )
+
+
+def _with_fixed_network(plan: ClusterPlan, credentials: Credentials) -> ControlPlaneConfig:
+    from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy
     from podwire.cluster.components.control_plane_lock import holder_of
     from podwire.cluster.components.controlplane import ControlPlaneConfig
     from podwire.cluster.components.first_objects import first_objects
 
     network, system_pods = plan.spec.network.control_plane(), _system_pods(plan)
-    places = [(each.namespace, each.name) for each in system_pods]
     definitions, default_definitions = _first_definitions(plan, network)
     supplied, awaited = system_pods, None
     if not plan.spec.installs_network:
         supplied, awaited = system_pods[:-1], system_pods[-1]
     front = credentials.front_proxy
-    has_routers = any(not machine.has_kubelet for machine in plan.spec.machines)
     accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
     has_gateway = plan.spec.era.controllers.has_ingress and plan.spec.addons.ingress
     apiserver = ApiServerConfig(
@@ -170,17 +227,7 @@ def controlplane_config(
         always_serves_metrics=plan.spec.addons.metrics,
         storage_roots=network.storage_roots,
         admissions=network.admissions,
-        not_emulated=functools.partial(
-            findings,
-            network,
-            own_groups={
-                each["spec"]["group"]
-                for each in (*network.definitions, *network.default_definitions)
-            }.union(alias_groups(network.storage_roots)),
-            has_routers=has_routers,
-            has_ipv6=6 in plan.spec.families,
-            running=Running(plan.spec.network.name, places, plan.spec.installs_network),
-        ),
+        not_emulated=_warnings(plan, network, is_installed=True),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=None if plan.spec.rbac and plan.spec.is_rbac_implied else plan.spec.rbac,
@@ -191,7 +238,7 @@ def controlplane_config(
         supplied=tuple(obj for pod in supplied[1:] for obj in pod.manifest()),
     )
     return ControlPlaneConfig(
-        apiserver if dashboard is None else dashboard(apiserver, plan.spec.name),
+        apiserver,
         kubeconfig(plan, credentials, CONTROLLERS),
         kubeconfig(plan, credentials, SCHEDULER),
         network,
@@ -208,6 +255,7 @@ def controlplane_config(
         balancer_mode=plan.spec.balancer_mode,
         topology=lambda: plan.topology,
         awaited_pod=awaited,
+        installs_network=plan.spec.installs_network,
     )
 
 

@@ -68,6 +68,7 @@ class ControlPlaneConfig:
     controller_names: tuple[str, ...] = CONTROLLERS
     # With ``installNetwork: false``, the DaemonSet that the user creates.
     awaited_pod: SystemPod | None = None
+    installs_network: bool = True
 
 
 async def run_controlplane(
@@ -127,7 +128,7 @@ def controllers_config(
     return ControllersConfig(
         config.controllers,
         cluster_dns=config.cluster_dns,
-        expects_network=config.awaited_pod is None,
+        expects_network=config.installs_network,
         behavior=config.controller_behavior,
         balancer_pool=config.balancer_pool,
         balancer_mode=config.balancer_mode,

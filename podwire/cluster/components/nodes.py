@@ -15,6 +15,7 @@ from podwire.agents.node.daemon import Node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.platform import ProcessPlatform
 from podwire.agents.node_base.underlay_map import UnderlayEntry, expect
+from podwire.agents.pod_network.installations import alternatives_to
 from podwire.agents.pod_network.node_config import NodeConfig, Relay
 from podwire.cluster.components.control_plane_process import kubeconfig
 from podwire.cluster.faults.stores import FileStore
@@ -274,6 +275,8 @@ def node_config(
         proxy_mode=plan.spec.proxy_mode,
         system_pods=plan.spec.system_pods,
         installs_network=plan.spec.installs_network,
+        alternatives=alternatives_to(plan.spec.network, plan.spec.installable),
+        launcher=plan.launcher,
         balancer_mode=plan.spec.balancer_mode,
         balancer_pool=plan.spec.balancer_pool,
         balancer_pool6=plan.spec.balancer_pool6,

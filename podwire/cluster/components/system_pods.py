@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.journal.core.actors import CONTROL_PLANE_AGENT
 from podwire.agents.node_base.core.system_pod import INSTALLED, SYSTEM_NAMESPACE
+from podwire.agents.pod_network.config_maps import with_changed_lines
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import Informer
@@ -21,7 +22,7 @@ from podwire.emulator.kube.client.resource import (
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlane
@@ -33,13 +34,20 @@ RETRY_S: Final = 1.0
 _RESOURCES: Final = {x.kind: x for x in (NAMESPACES, SERVICEACCOUNTS, CONFIGMAPS, DAEMONSETS)}
 
 
-async def install(pods: Sequence[SystemPod], client: RestClient, env: RoleEnv) -> None:
-    """Create what was never installed; retries until that succeeds."""
+async def install(
+    pods: Sequence[SystemPod], client: RestClient, env: RoleEnv, former: Sequence[SystemPod] = ()
+) -> None:
+    """Create what was never installed; retries until that succeeds.
+
+    ``former`` are the same pods under the last pod network.  Only the lines in which their
+    ConfigMaps differ then change, so that the user's edits stay.
+    """
+    before = {each.name: each.data for each in former}
     async with client:
         while True:
             try:
                 for pod in pods:
-                    await _install(pod, client)
+                    await _install(pod, before.get(pod.name), client)
             except (ApiError, ApiUnreachableError) as error:
                 env.log.log(level_of(error), "cannot install the system pods yet: %s", error)
                 await asyncio.sleep(RETRY_S)
@@ -61,7 +69,7 @@ async def until_created(pod: SystemPod, plane: ControlPlane) -> None:
         watching.cancel()
 
 
-async def _install(pod: SystemPod, client: RestClient) -> None:
+async def _install(pod: SystemPod, former: Mapping[str, str] | None, client: RestClient) -> None:
     namespace = await client.get(NAMESPACES, "", SYSTEM_NAMESPACE)
     installed = (namespace["metadata"].get("annotations") or {}).get(INSTALLED + pod.name)
     digest = hashlib.sha256(json.dumps(dict(pod.data)).encode()).hexdigest()[:16]
@@ -71,9 +79,13 @@ async def _install(pod: SystemPod, client: RestClient) -> None:
         for obj in pod.manifest():
             await _create(client, _RESOURCES[obj["kind"]], obj)
     else:
-        # The cluster was resumed with another cluster file, which overrides the ConfigMap.
+        # Another cluster file overrides the whole ConfigMap.
+        data = dict(pod.data)
         try:
-            await client.patch(CONFIGMAPS, pod.namespace, pod.config_map, {"data": dict(pod.data)})
+            if former is not None:
+                stored = await client.get(CONFIGMAPS, pod.namespace, pod.config_map)
+                data = with_changed_lines(stored.get("data") or {}, former, data)
+            await client.patch(CONFIGMAPS, pod.namespace, pod.config_map, {"data": data})
         except ApiError as error:
             if not error.is_not_found:
                 raise

@@ -169,6 +169,25 @@ class ClusterSpec:
     graph: Graph | None = field(default=None, metadata=_named("topology"))
     # If False, the user applies the pod network's manifest.
     installs_network: bool = field(default=True, metadata=_named("installNetwork"))
+    # If the user's manifest selects ``network``, all that it can select, the default one first.
+    installable: tuple[Network, ...] = ()
+
+    def with_network(self, name: str) -> ClusterSpec:
+        """Return the cluster with another of its ``installable`` networks; raises UsageError."""
+        for network in self.installable:
+            if network.name == name:
+                return replace(self, network=network)
+        raise UsageError(f"cluster {self.name!r} cannot change to the pod network {name!r}")
+
+    @property
+    def possible_networks(self) -> tuple[Network, ...]:
+        """The networks that the cluster can run until it stops."""
+        return self.installable or (self.network,)
+
+    @property
+    def vxlan_port(self) -> int:
+        """The preferred host port for VXLAN, which stays when the network changes."""
+        return self.possible_networks[0].ports.vxlan
 
     @property
     def ip_family(self) -> str:
@@ -234,7 +253,29 @@ def read_spec(options: ClusterOptions) -> ClusterSpec:
     """Validate a cluster file with its options; raises UsageError with the field's path."""
     document = _document(options.text)
     _reject_other_tools(document)
-    return _read_document(document, options)
+    spec = _read_document(document, options)
+    if spec.installs_network or options.network or _names_network(document):
+        return spec
+    return replace(spec, installable=_installable(spec, document, options))
+
+
+def _names_network(document: Any) -> bool:
+    value = document.get("network")
+    return isinstance(value, str) or (isinstance(value, dict) and value.get("type") is not None)
+
+
+def _installable(spec: ClusterSpec, document: Any, options: ClusterOptions) -> tuple[Network, ...]:
+    """Return the networks that a manifest can select; none if the settings leave no choice."""
+    # Routers, other machines and a real API server are configured for one network.
+    if spec.fabric is not None or spec.spans_machines or spec.kubernetes:
+        return ()
+    try:
+        return tuple(
+            _read_document(document, options._replace(network=name)).network
+            for name in networks.INSTALLABLE
+        )
+    except UsageError:
+        return ()  # a field or an address range suits only one of them
 
 
 @short_errors()
@@ -497,6 +538,8 @@ def _network(
     fields = Fields(mapping, "network", network_field_hint)
     in_file = fields.text("type", networks.DEFAULT)
     name: object = options.network or in_file
+    if not (options.network or "type" in fields):
+        name = options.installed_network or in_file
     if not isinstance(name, str):
         raise UsageError(
             f"network: expected a name such as 'calico', got {name!r}; a network's fields belong "

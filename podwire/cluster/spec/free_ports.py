@@ -75,7 +75,7 @@ def _other_ports(plan: ClusterPlan) -> Iterator[_Wanted]:
     """Yield the ports of all components except the API server."""
     if plan.embedded_etcd:
         yield _Wanted("tcp", plan.etcd_port)
-    if bgp_port := plan.spec.network.ports.bgp:
+    for bgp_port in filter(None, (each.ports.bgp for each in plan.spec.possible_networks)):
         # The speaker of IPv6 has the next port.
         yield _Wanted("tcp", bgp_port, 2 if 6 in plan.spec.families else 1)
     places = [(node.vxlan_port, node.carrier_port, node.kubelet_port) for node in plan.nodes]

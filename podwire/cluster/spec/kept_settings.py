@@ -17,7 +17,7 @@ from podwire.cluster.spec.shared_settings import (
     SharedSettings,
     stated_network,
 )
-from podwire.cluster.spec.stored_settings import IP_FAMILY, NETWORK
+from podwire.cluster.spec.stored_settings import ANY_NETWORK, IP_FAMILY, NETWORK
 
 if TYPE_CHECKING:
     from podwire.cluster.spec.restart_decision import ClusterRecord
@@ -32,6 +32,9 @@ def cluster_in_etcd(record: ClusterRecord | None, last: SharedSettings) -> Share
     """
     stored = {} if record is None else record.settings
     network, family = str(stored.get(NETWORK)), str(stored.get(IP_FAMILY))
+    if network == ANY_NETWORK and family in IP_FAMILIES:
+        is_last = last.follows_manifests and family == last.ip_family
+        return last if is_last else SharedSettings(ip_family=family)
     if (_short_name(network), family) == (_short_name(str(last.network)), last.ip_family):
         return last
     if family in IP_FAMILIES and networks.is_known(network):
@@ -56,7 +59,18 @@ def resuming(given: SharedSettings, stored: SharedSettings) -> SharedSettings:
         topology=given.topology or (stored.topology if keeps_topology else None),
         policies_by_default=stored.policies_by_default,
     )
-    return settings.adopting(DEFAULT_SETTINGS)._replace(file=with_file.file, text=with_file.text)
+    is_named = given.network or network or (stored.network and not stored.follows_manifests)
+    return settings.adopting(DEFAULT_SETTINGS)._replace(
+        file=with_file.file,
+        text=with_file.text,
+        follows_manifests=not is_named and _starts_without_network(with_file),
+    )
+
+
+def _starts_without_network(settings: SharedSettings) -> bool:
+    if settings.text is None:
+        return settings.follows_manifests  # the file may have a password, so it was not stored
+    return parse_cluster_file(settings.text).get("installNetwork") is False
 
 
 def _may_set_topology(stored: SharedSettings) -> bool:

@@ -66,6 +66,8 @@ class ClusterOptions(NamedTuple):
     kubernetes: str | None = None
     topology: str | Mapping[str, Any] | None = None
     install_network: bool = True
+    # The network whose manifest was installed last; it runs unless the user names one.
+    installed_network: str | None = None
     # False in a cluster that 0.7.0 or earlier stored, where ``network.networkPolicies`` is opt-in.
     policies_by_default: bool = True
 

@@ -14,7 +14,7 @@ import os
 import sys
 import zlib
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from podwire.cluster.spec.default_topology import default_topology
 from podwire.cluster.spec.names import CONTROL_SUFFIX, RUN, SPANNING_ROLES
@@ -27,10 +27,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+    from podwire.agents.pod_network import Network
     from podwire.cluster.spec.cluster_file import ClusterSpec
     from podwire.cluster.spec.node_spec import NodeSpec
     from podwire.cluster.spec.roster import Roster
     from podwire.emulator.host.control.node_messages import NodeAddress
+    from podwire.emulator.host.control.node_state import Launcher
     from podwire.emulator.net.topology import Topology
 
 # Pairs of a host port that another program has, and the one that the cluster uses instead.
@@ -139,6 +141,13 @@ class ClusterPlan:
     # True if the API server, etcd and the kubelets have their host ports in the emulation too.
     # Scripts and policies that were written for PODWIRE_UNDERLAY=shared rely on that.
     emulates_host_ports: bool = False
+    launcher: Launcher = "up"
+
+    def with_network(self, name: str) -> Self:
+        """Return the plan after a manifest has selected a network; raises UsageError."""
+        if name == self.spec.network.name:
+            return self
+        return replace(self, spec=self.spec.with_network(name))
 
     @functools.cached_property
     def all_nodes(self) -> tuple[NodePlan, ...]:
@@ -224,7 +233,7 @@ class ClusterPlan:
     def node_at(self, spec: NodeSpec, host: str, machine: str = "") -> NodePlan:
         """Return a node at a separate address, where it has the same ports as all others."""
         moved = dict(self.moved_ports)
-        preferred = (self.spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
+        preferred = (self.spec.vxlan_port, CARRIER_PORT, KUBELET_PORT)
         vxlan_port, carrier_port, kubelet_port = (moved.get(port, port) for port in preferred)
         return NodePlan(spec, host, False, vxlan_port, carrier_port, kubelet_port, machine)
 
@@ -397,8 +406,13 @@ def make_plan(
     base = parse_ip(f"127.{loopback_range}.0.0")
     ports = iter(shared_ports(loopback_range))
     moved = dict(moved_ports)
-    if (bgp_port := moved.get(spec.network.ports.bgp) if spread else 0) is not None:
-        spec = replace(spec, network=spec.network.with_bgp_port(bgp_port))
+
+    def with_host_port(network: Network) -> Network:
+        bgp_port = moved.get(network.ports.bgp) if spread else 0
+        return network if bgp_port is None else network.with_bgp_port(bgp_port)
+
+    installable = tuple(map(with_host_port, spec.installable))
+    spec = replace(spec, network=with_host_port(spec.network), installable=installable)
     _check_addresses(spec, loopback_range, spread=spread)
 
     def place(offset: int, well_known: int) -> tuple[str, int]:
@@ -410,7 +424,7 @@ def make_plan(
     nodes = []
     for index, node in enumerate(spec.machines):
         offset = _node_offset(index)
-        host, vxlan_port = place(offset, spec.network.ports.vxlan)
+        host, vxlan_port = place(offset, spec.vxlan_port)
         carrier_port = place(offset, CARRIER_PORT)[1]
         kubelet_port = place(offset, KUBELET_PORT)[1]
         nodes.append(NodePlan(node, host, not spread, vxlan_port, carrier_port, kubelet_port))

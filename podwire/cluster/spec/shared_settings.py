@@ -37,6 +37,8 @@ class SharedSettings(NamedTuple):
     moved_ports: MovedPorts = ()
     # See ``ClusterOptions``.
     policies_by_default: bool = True
+    # The user has named no network, so ``network`` is that of the manifest installed last.
+    follows_manifests: bool = False
 
     @property
     def network_options(self) -> tuple[str, str]:
@@ -64,6 +66,7 @@ class SharedSettings(NamedTuple):
             self.topology or other.topology,
             other.moved_ports,
             self.policies_by_default and other.policies_by_default,
+            other.follows_manifests,
         )
 
     def without_secrets(self) -> SharedSettings:

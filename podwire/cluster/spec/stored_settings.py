@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.node_spec import NodeSpec
 
 NETWORK: Final = "network.type"
+# Its value in a cluster that runs the network of the user's manifest.
+ANY_NETWORK: Final = "any"
 IP_FAMILY: Final = "ipFamily"
 _SERVICES: Final = "the Services keep their addresses"
 _SUPPLIED: Final = "it selects the objects that a cluster starts with"
@@ -48,7 +50,7 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
             f"IPv{spec.families[0]}", primary if is_dual else _SERVICES, leads=True
         ),
         f"{IP_FAMILY}(second)": Setting(is_dual or None, _SERVICES, leads=True),
-        NETWORK: Setting(spec.network.name, ""),
+        NETWORK: Setting(ANY_NETWORK if spec.installable else spec.network.name, ""),
         **_routed_settings(spec),
         "era": Setting(spec.era.name, _SUPPLIED, leads=True),
         "installNetwork": Setting(spec.installs_network, _SUPPLIED, leads=True),
@@ -62,12 +64,12 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
     }
     for cidr in spec.service_cidrs:
         settings[f"serviceCIDR(IPv{cidr.version})"] = Setting(str(cidr), _SERVICES)
-    network = spec.network
-    for cidr in network.pod_cidrs:
-        path = pod_range_path(network.name, cidr.version)
-        settings[path] = Setting(str(cidr), network.stored_state)
-    for field, value in network.stored_fields().items():
-        settings[f"network.{field}({network.name})"] = Setting(value, network.stored_state)
+    for network in spec.possible_networks:
+        for cidr in network.pod_cidrs:
+            path = pod_range_path(network.name, cidr.version)
+            settings[path] = Setting(str(cidr), network.stored_state)
+        for field, value in network.stored_fields().items():
+            settings[f"network.{field}({network.name})"] = Setting(value, network.stored_state)
     for node in spec.nodes:
         settings |= _node_settings(node)
     return settings

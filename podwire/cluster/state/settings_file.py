@@ -37,6 +37,8 @@ def write_settings(plan: ClusterPlan, settings: SharedSettings) -> None:
         del document["topology"]
     if not settings.moved_ports:
         del document["moved_ports"]
+    if not settings.follows_manifests:
+        del document["follows_manifests"]
     document["file"] = settings.file and os.path.realpath(settings.file)
     document["etcd_access"] = with_absolute_files(plan.spec.etcd_access).shown()
     with report_unwritable(directory):
@@ -85,6 +87,7 @@ def read_settings(directory: Path) -> SharedSettings | None:
             topology=dict(document.get("topology", {})) or None,
             moved_ports=tuple((int(old), int(new)) for old, new in document.get("moved_ports", ())),
             policies_by_default=bool(document.get("policies_by_default", False)),
+            follows_manifests=bool(document.get("follows_manifests", False)),
             **texts,
         )
     except (OSError, ValueError, TypeError, KeyError) as error:

@@ -39,6 +39,12 @@ class ComponentState:
     waits_at_barrier: bool = False
     # It was removed from the cluster: its end is expected.
     is_leaving: bool = False
+    # It was forked with a pod network that the cluster no longer has.
+    is_outdated: bool = False
+    # The supervisor stops it in order to start it again: its end is expected.
+    is_restarting: bool = False
+    # The zygote has yet to report the requested process.
+    is_forking: bool = False
     # For the zygote, if it is a machine that no plan has.
     node: dict[str, Any] | None = None
     # The process is not restarted until its fault is healed.

@@ -232,10 +232,27 @@ class Supervisor:
         self._restarts.pop(state.component, None)
         if state.is_leaving or self._stopping.is_set():
             return
-        state.ready = False
+        state.ready, state.is_forking = False, True
         self._to_fork.append(state)
         self.topology.update()
         self._fork_next()
+
+    async def restart_outdated(self, state: ComponentState) -> None:
+        """Replace the process of a machine that has another network than the plan."""
+        while state.is_forking and not self._stopping.is_set():
+            self._changed.clear()
+            await self._changed.wait()
+        # Without a process, its next start is due anyway.
+        if not (state.is_outdated and state.pid) or state.fault or state.is_restarting:
+            return
+        state.ready, state.is_restarting = False, True
+        self.topology.update()
+        try:
+            await self.end_processes([state])
+        finally:
+            state.is_restarting = False
+        if not state.fault:
+            self.spawn(state)
 
     def cancel_restart(self, component: str) -> None:
         """Leave a component that has exited stopped."""
@@ -249,6 +266,9 @@ class Supervisor:
             state.started_at = time.monotonic()
             log = str(self.plan.log(state.component))
             request: dict[str, Any] = {"spawn": state.component, "log": log}
+            state.is_outdated = False
+            if self.plan.spec.installable:
+                request["network"] = self.plan.spec.network.name
             if state.waits_at_barrier and self._start.is_at_barrier:
                 request["gathers"] = True
             if state.node is not None:
@@ -281,6 +301,7 @@ class Supervisor:
                 self._forks_in_flight -= 1
                 if component in self.components:
                     self.components[component].pid = pid
+                    self.components[component].is_forking = False
                 else:  # its node has left since the request
                     os.kill(pid, signal.SIGKILL)
                 self._fork_next()
@@ -311,7 +332,7 @@ class Supervisor:
         how = how_ended(code)
         state.pid, state.ready = 0, False
         state.programs.clear()
-        if self._stopping.is_set() or state.is_leaving:
+        if self._stopping.is_set() or state.is_leaving or state.is_restarting:
             return
         if state.fault:
             state.last_exit, state.error = f"{how}: podwire {state.fault}", ""
@@ -488,7 +509,7 @@ class Supervisor:
         if state.injected is None:
             return
         self._log.info("%s is healed", state.component)
-        if state.injected.keeps_state and state.pid:
+        if state.injected.keeps_state and state.pid and not state.is_outdated:
             resume(state.pid, state.frozen)
             state.injected = None
             self.topology.update()

@@ -151,14 +151,21 @@ def _delete_except(path: Path, kept: set[Path]) -> None:
             _delete_except(child, kept)
 
 
+def switch_network(plan: ClusterPlan, network: str) -> ClusterPlan:
+    """Return the plan with another pod network, and store that; raises UsageError."""
+    changed = plan.with_network(network)
+    _store_options(plan, installed_network=network)
+    return changed
+
+
 def _store(plan: ClusterPlan) -> None:
-    """Store the nodes, so that the cluster resumes with them."""
-    record = read_record(plan.directory)
-    if record is None:
-        return
-    entries = tuple(map(node_entry, plan.spec.nodes))
-    changed = record._replace(request=record.request._replace(changed_nodes=entries))
-    write_record(plan.directory, changed)
+    _store_options(plan, changed_nodes=tuple(map(node_entry, plan.spec.nodes)))
+
+
+def _store_options(plan: ClusterPlan, **options: Any) -> None:
+    """Change the stored request, so that the cluster resumes with these options."""
+    if (record := read_record(plan.directory)) is not None:
+        write_record(plan.directory, record._replace(request=record.request._replace(**options)))
 
 
 def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:

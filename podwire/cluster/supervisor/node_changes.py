@@ -1,4 +1,4 @@
-"""The supervisor's control methods that add and remove nodes and start the laptop."""
+"""The supervisor's control methods that add, remove and restart nodes, and start the laptop."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from podwire.cluster.supervisor.membership import (
     plan_with_node,
     release_node,
     remove_node,
+    switch_network,
     until_forgotten,
     zygote_fields,
 )
@@ -73,6 +74,7 @@ class NodeChanges(ABC):
         # Held while a node leaves, or the last two could leave together.
         self._removing = asyncio.Lock()
         self._leaving: set[asyncio.Task[str | None]] = set()
+        self._restarting: set[asyncio.Task[None]] = set()
         self._cleaned_up = asyncio.Event()
         self._cleaned_up.set()
         # The Kubernetes names of the nodes that were removed since the last addition.
@@ -82,6 +84,7 @@ class NodeChanges(ABC):
         self.handlers: dict[str, Handler] = {
             SupervisorMethod.ADD_NODE: self.handle_addition,
             SupervisorMethod.REMOVE_NODE: self.handle_removal,
+            SupervisorMethod.SWITCH_NETWORK: self.handle_switch,
         }
 
     @abstractmethod
@@ -99,6 +102,14 @@ class NodeChanges(ABC):
     @abstractmethod
     def _drop(self, name: str) -> None:
         """Forget the stopped node that was just removed from the plan, and its fault."""
+
+    @abstractmethod
+    def _outdate(self) -> None:
+        """Note that the machines run with a pod network that the plan no longer has."""
+
+    @abstractmethod
+    async def _restart(self, name: str) -> None:
+        """Restart an outdated machine, unless it has a fault; healing then restarts it."""
 
     def _check_up(self) -> None:
         """Raise UsageError if the cluster can receive calls before it has started, and has not."""
@@ -182,6 +193,20 @@ class NodeChanges(ABC):
         await asyncio.wait((leaving,))
         return leaving.result()
 
+    async def handle_switch(self, call: Call) -> None:
+        """Begin to restart all machines with another pod network."""
+        self._check_up()
+        owner, network = self._owner, call.param("network", str)
+        if network == owner.plan.spec.network.name:
+            return
+        owner.plan = switch_network(owner.plan, network)
+        self._log.info("%s was installed; restarting the nodes", network)
+        self._outdate()
+        for name in (each.spec.name for each in owner.plan.nodes):
+            restarting = asyncio.create_task(self._restart(name), name=f"{name}.restarts")
+            self._restarting.add(restarting)
+            restarting.add_done_callback(self._restarting.discard)
+
     async def _leave(self, name: str, volumes: list[str]) -> str | None:
         owner = self._owner
         async with self._removing:
@@ -241,6 +266,15 @@ class ProcessChanges(NodeChanges):
     def _drop(self, name: str) -> None:
         del self._supervisor.components[name]
         self._supervisor.topology.update()
+
+    def _outdate(self) -> None:
+        supervisor = self._supervisor
+        for node in supervisor.plan.nodes:
+            supervisor.components[node.spec.name].is_outdated = True
+
+    async def _restart(self, name: str) -> None:
+        if (state := self._supervisor.components.get(name)) is not None:
+            await self._supervisor.restart_outdated(state)
 
     async def _delete_files(self, root: Path, volumes: list[str]) -> None:
         await asyncio.to_thread(delete_files, root, volumes)

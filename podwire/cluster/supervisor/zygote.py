@@ -6,6 +6,7 @@ supervisor exchange messages over a pair of sockets (``channel.py``):
 
     supervisor → zygote   {"spawn": name, "log": path}     and "node" for an added node,
                                                            "changes" if nodes have joined or left,
+                                                           "network" if a manifest selects it,
                                                            "gathers" to wait at the startup barrier
     zygote → supervisor   {"spawned": name, "pid"}         {"exited": name, "pid", "status"}
                           {"broken": error, "usage"}       if no cluster can start
@@ -63,7 +64,16 @@ ORPHAN_GRACE_S: Final = 3.0
 class Child:
     """A forked component's name, lifeline, log file and connection to the supervisor."""
 
-    __slots__ = ("_channel", "changes", "component", "gathers", "lifeline", "log", "node")
+    __slots__ = (
+        "_channel",
+        "changes",
+        "component",
+        "gathers",
+        "lifeline",
+        "log",
+        "network",
+        "node",
+    )
 
     def __init__(
         self,
@@ -75,13 +85,15 @@ class Child:
         changes: Mapping[str, Any] | None = None,
         *,
         gathers: bool = False,
+        network: str = "",
     ) -> None:
         """``lifeline`` is a file descriptor that becomes readable when the parent is gone.
 
         ``node`` describes a machine that was added after the zygote's start, ``changes`` the nodes
         that have joined and left since then (``membership.changes``).  For ``gathers`` see
-        ``startup.py``.
+        ``startup.py``.  ``network`` replaces the pod network of the zygote's plan.
         """
+        self.network = network
         self.gathers = gathers
         self.node = node
         self.changes = changes
@@ -274,6 +286,7 @@ class _Zygote:
                 request.get("node"),
                 request.get("changes"),
                 gathers="gathers" in request,
+                network=request.get("network", ""),
             )
             try:
                 status = self._run_child(child)

@@ -24,6 +24,7 @@ from podwire.cluster.client.status import check_api_server
 from podwire.cluster.client.topology import follow
 from podwire.cluster.components.control_plane_process import (
     PRIVATE,
+    ask_supervisor,
     controlplane_config,
     kubeconfig,
 )
@@ -166,8 +167,9 @@ class VirtualCluster:
         )
 
     async def _run_control_plane(self, env: RoleEnv) -> None:
-        plan = self.first_plan
-        config = controlplane_config(plan, self.credentials)
+        plan = self.first_plan.with_network(self.plan.spec.network.name)
+        switch_nodes = functools.partial(ask_supervisor, self.supervisor_client)
+        config = controlplane_config(plan, self.credentials, switch_nodes=switch_nodes)
         apiserver = dataclasses.replace(
             config.apiserver,
             has_threads=False,

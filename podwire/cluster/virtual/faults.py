@@ -121,8 +121,11 @@ class HostFaults:
 
     def hinders(self, names: Sequence[str]) -> bool:
         """Return whether a fault keeps these machines from becoming ready."""
-        faults = (self.active.get(name) for name in ("etcd", "controlplane", *names))
-        return any(fault is not None and fault.kind != SLOW for fault in faults)
+        return any(map(self.is_stopped, ("etcd", "controlplane", *names)))
+
+    def is_stopped(self, name: str) -> bool:
+        """Return whether a fault has stopped a machine."""
+        return name in self.active and self.active[name].kind != SLOW
 
     def _changed(self) -> None:
         self._fabric.set_faults(tuple(self._link_faults()))

@@ -1,4 +1,4 @@
-"""Starts and stops the simulated hosts of nodes that are added and removed."""
+"""Starts and stops the simulated hosts of nodes that are added, removed or restarted."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.cluster.virtual.hosts import SharedInfrastructure
 
 POLL_S: Final = 0.05
+HANG_POLL_S: Final = 1.0
 # The time that a process takes to exit, in which its last packets arrive.
 EXIT_S: Final = 0.02
 
@@ -34,10 +35,11 @@ class HostChanges(NodeChanges):
         self._site = site
 
     async def close(self) -> None:
-        """Abandon the removals that are in progress."""
-        for task in self._leaving:
+        """Abandon the removals and restarts that are in progress."""
+        tasks = [*self._leaving, *self._restarting]
+        for task in tasks:
             task.cancel()
-        await task_order.join(*self._leaving)
+        await task_order.join(*tasks)
 
     def _reconfigure(self) -> dict[str, NodeConfig]:
         """Let each machine use the current plan at its next start, as a restarted process does."""
@@ -83,6 +85,23 @@ class HostChanges(NodeChanges):
             await give_back(self._cluster.plan.socket(name), self._site.control)
             await node.terminate(STOP_GRACE_S)
             await asyncio.sleep(EXIT_S)
+
+    def _outdate(self) -> None:
+        self._reconfigure()
+
+    async def _restart(self, name: str) -> None:
+        failed = self._cluster.failed
+        while host := next((each for each in self._cluster.nodes if each.name == name), None):
+            is_outdated = host.node.config.pod_network.name != host.config.pod_network.name
+            if host.is_leaving or not (is_outdated and host.host.is_up):
+                return
+            if failed.is_stopped(name):  # it hangs
+                await asyncio.sleep(HANG_POLL_S)
+                continue
+            await host.kill()
+            if not (host.is_leaving or failed.is_stopped(name)):
+                host.start()
+                self._site.on_change()
 
     def _drop(self, name: str) -> None:
         cluster = self._cluster

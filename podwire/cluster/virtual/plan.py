@@ -50,7 +50,7 @@ def _node_host(index: int) -> str:
 
 def simulated_plan(spec: ClusterSpec, directory: Path) -> SimulatedPlan:
     """Return the plan of a cluster whose files are in ``directory``."""
-    ports = (spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
+    ports = (spec.vxlan_port, CARRIER_PORT, KUBELET_PORT)
     nodes = tuple(
         NodePlan(node, _node_host(index), False, *ports) for index, node in enumerate(spec.machines)
     )

@@ -45,6 +45,7 @@ class VirtualSupervisor:
             SupervisorMethod.SET_FAULTS: self._set_faults,
             SupervisorMethod.ADD_NODE: self._add_node,
             SupervisorMethod.REMOVE_NODE: self._remove_node,
+            SupervisorMethod.SWITCH_NETWORK: self._switch_network,
         }
         self._server = ControlServer(handlers, site.world.env("supervisor").log)
         site.on_change = self.topology.update
@@ -62,6 +63,9 @@ class VirtualSupervisor:
 
     async def _remove_node(self, call: Call) -> str | None:
         return await self._node_changes().handle_removal(call)
+
+    async def _switch_network(self, call: Call) -> None:
+        await self._node_changes().handle_switch(call)
 
     async def _set_faults(self, call: Call) -> list[Any]:
         self._faults.observe(call.param("message", dict))

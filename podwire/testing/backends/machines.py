@@ -272,7 +272,7 @@ class Machines(ABC):
         else:
             pod = await self.reachable_pod(api, namespace, where)
             node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
-        network = network_class(self.initial_status["network"], self.network_argument)
+        network = network_class((await self.status())["network"], self.network_argument)
         async with (
             self.connect(node) as client,
             capture(client, address, interface, network) as packets,

@@ -192,6 +192,8 @@ def system_pod(namespace: str, name: str, *daemons: str, **fields: Any) -> Field
         "create": [],
         "manifest": "",
         "is_awaited": False,
+        "alternatives": [],
+        "launcher": "up",
         **fields,
     }
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
-from podwire.agents.pod_network.installations import OPERATOR_IMAGE, running_of, short_name
+from podwire.agents.pod_network.installations import is_operator, running_of
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import command_line, creation
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.diagnosis.core.reasons import with_commands
 from podwire.diagnosis.core.routing.operator import INSTALLATION, rejections
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP, OPERATOR_NAMESPACE
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.counterfactuals import kubectl
@@ -23,7 +23,7 @@ from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network.settings import UpstreamManifest
-    from podwire.diagnosis.core.model.evidence import Evidence, Object
+    from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_state import SystemPodState
 
 # The operator reads no Installation of another name.
@@ -54,13 +54,18 @@ def lack_of(evidence: Evidence, pod: SystemPodState) -> Lack | None:
     return _deleted_manifest(evidence, pod, manifest)
 
 
+def other_manifests(pod: SystemPodState) -> str:
+    """Return the end of an advice, which names the networks that the user may install instead."""
+    return "".join(f", or that of {name} from {url}" for name, _, url in pod["alternatives"])
+
+
 def _apply(action: str, url: str) -> str:
     return with_commands(action, [["kubectl", "apply", "-f", url]])
 
 
 def _lack_of_operator(evidence: Evidence, manifest: UpstreamManifest) -> Lack | None:
     """Return None if the cluster has neither the operator nor an Installation."""
-    operator = next(filter(_is_operator, evidence.all("Deployment")), None)
+    operator = next(filter(is_operator, evidence.all("Deployment")), None)
     named = (each for each in evidence.all(INSTALLATION) if name_of(each) == _DEFAULT)
     has_installation = any(not is_deleting(each) for each in named)
     if operator is None:
@@ -82,11 +87,6 @@ def _lack_of_operator(evidence: Evidence, manifest: UpstreamManifest) -> Lack | 
         return Lack(clause, remedy or with_commands("Correct it", [edit]))
     remedy = with_commands("Wait, or read what it waits for", [["kubectl", "get", "tigerastatus"]])
     return Lack("Calico's operator has not created DaemonSet calico-node", remedy)
-
-
-def _is_operator(deployment: Object) -> bool:
-    containers = items(deployment, "spec", "template", "spec", "containers")
-    return any(short_name(str(each.get("image"))) == OPERATOR_IMAGE for each in containers)
 
 
 def _missing_installation(evidence: Evidence) -> Lack:
@@ -126,6 +126,7 @@ def _deleted_manifest(
     return Lack(
         f"DaemonSet {pod['namespace']}/{pod['name']} and its ServiceAccount were deleted",
         _apply(
-            "Apply the manifest again, or your edited copy", next(filter(None, urls), manifest.url)
+            f"Apply the manifest again, or your edited copy{other_manifests(pod)}",
+            next(filter(None, urls), manifest.url),
         ),
     )

@@ -8,7 +8,7 @@ from podwire.agents.pod_network.installations import running_of
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
 from podwire.diagnosis.core.reasons import with_commands
-from podwire.diagnosis.core.routing.installation import lack_of
+from podwire.diagnosis.core.routing.installation import lack_of, other_manifests
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 
@@ -40,11 +40,12 @@ def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
     if not (pods := awaited_pods(evidence)):
         return
     pod = next(iter(pods.values()))
-    cause = (
-        f"The pod network {evidence.network} is not installed, so the nodes are NotReady and only "
-        "pods with hostNetwork can start."
-    )
-    remedy = with_commands("Apply its manifest", [["kubectl", "apply", "-f", pod["manifest"]]])
+    problem, action = f"The pod network {evidence.network} is not installed", "Apply its manifest"
+    if pod["alternatives"]:
+        problem = "No pod network is installed"
+        action = f"Apply the manifest of {evidence.network}{other_manifests(pod)}"
+    cause = f"{problem}, so the nodes are NotReady and only pods with hostNetwork can start."
+    remedy = with_commands(action, [["kubectl", "apply", "-f", pod["manifest"]]])
     if lack := lack_of(evidence, pod):
         cause, remedy = f"{cause} {capitalized(lack.clause)}.", lack.remedy
     running = running_of(evidence.network, [pod])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.pod_network.installations import NOT_APPLIED, Running
+from podwire.agents.pod_network.installations import NOT_APPLIED, running_of
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import condition_of, name_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP
@@ -34,7 +34,7 @@ def operator_notes(evidence: Evidence) -> Iterator[Reason]:
     from podwire.agents.calico.operator.core.ignored import ignored_settings
 
     states = [each for node in evidence.nodes.values() for each in node["system_pods"]]
-    running = Running(evidence.network, [(each["namespace"], each["name"]) for each in states])
+    running = running_of(evidence.network, states)
     if not running.has_operator:
         for reason in (x for each in installations for x in running.without_operator(each)):
             yield reason._replace(cause=f"{reason.cause} {reason.remedy}.")
