@@ -70,14 +70,15 @@ def networks_of(images: Iterable[str]) -> list[str]:
     return [CANAL] if {"calico", "flannel"} <= {*found} else found
 
 
-def _images(workload: Object) -> Iterator[str]:
+def images_of(workload: Object) -> Iterator[str]:
+    """Yield the images of a DaemonSet's or Deployment's containers."""
     containers = items(workload, "spec", "template", "spec", "containers")
     return (str(each.get("image")) for each in containers)
 
 
 def is_operator(deployment: Object) -> bool:
     """Return whether a Deployment runs Calico's operator."""
-    return OPERATOR_IMAGE in map(short_name, _images(deployment))
+    return OPERATOR_IMAGE in map(short_name, images_of(deployment))
 
 
 def installed_networks(
@@ -183,7 +184,7 @@ class Running(NamedTuple):
         is_operated = self.has_operator and (namespace, name) == (OPERATOR_NAMESPACE, "calico-node")
         if is_operated or (namespace, name) in self.system_pods:
             return
-        for installed in networks_of(_images(daemon_set)):
+        for installed in networks_of(images_of(daemon_set)):
             clause, remedy = self.explain(installed)
             cause = f"DaemonSet {namespace}/{name} has no effect: {clause}."
             kind = NOT_APPLIED if installed == self.network else IDLE

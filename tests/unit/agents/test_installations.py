@@ -49,5 +49,5 @@ def test_canal_is_referred_to_flannel_with_policies(network: str) -> None:
     containers = [{"image": "calico/node"}, {"image": "flannel/flannel"}]
     spec = {"template": {"spec": {"containers": containers}}}
     (reason,) = Running(network).reasons({"metadata": {"name": "canal"}, "spec": spec})
-    assert "Canal is idle" in reason.cause
+    assert "Canal does not run" in reason.cause
     assert "--network flannel" in reason.remedy

@@ -29,7 +29,7 @@ from podwire.diagnosis.core.routing import (
     settings,
     subnets,
 )
-from podwire.diagnosis.core.routing.missing_network import missing_network
+from podwire.diagnosis.core.routing.missing_network import missing_network, stalled_manifests
 from podwire.diagnosis.core.services.addresses import is_within
 
 if TYPE_CHECKING:
@@ -90,6 +90,7 @@ def _direct_faults(evidence: Evidence) -> list[Obstacle]:
     roots += firewalls.blocking_firewalls(evidence)
     roots += control_plane.failed_programs(evidence)
     roots += missing_network(evidence)
+    roots += stalled_manifests(evidence)
     roots += daemons.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
     roots += settings.disagreements(evidence)

@@ -1,21 +1,22 @@
-"""Finds that the user has yet to install the pod network of a cluster that started without it."""
+"""Finds that the user has yet to install a pod network, or has installed one that cannot run."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.pod_network.installations import running_of
+from podwire.agents.pod_network.installations import images_of, networks_of, running_of
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
 from podwire.diagnosis.core.reasons import with_commands
 from podwire.diagnosis.core.routing.installation import lack_of, other_manifests
 from podwire.emulator.base.text.phrases import capitalized
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.diagnosis.core.model.evidence import Evidence
+    from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import SystemPodState
 
 
@@ -59,15 +60,50 @@ def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
         remedy,
         Subject("Network", evidence.network),
     )
-    yield Obstacle(
-        finding, Breaks.ROUTES | Breaks.PODS, frozenset(pods), pods=pods_without_network(evidence)
-    )
+    pending = pods_without_network(evidence).union(*(x.pods for x in _stalled_manifests(evidence)))
+    yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset(pods), pods=pending)
+
+
+def stalled_manifests(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield each DaemonSet whose pods cannot start because the cluster does not run its network."""
+    if not awaited_pods(evidence):  # ``missing_network`` then names it
+        yield from _stalled_manifests(evidence)
+
+
+def _stalled_manifests(evidence: Evidence) -> Iterator[Obstacle]:
+    running = running_of(evidence.network, _states(evidence))
+    for daemon_set in evidence.all("DaemonSet"):
+        for reason in running.reasons(daemon_set):
+            if pods := _pending_pods(evidence, daemon_set):
+                subject = Subject("DaemonSet", name_of(daemon_set), namespace_of(daemon_set))
+                kind = FindingKind.NETWORK_IDLE
+                finding = Finding(kind, Depth.CONFIGURATION, reason.cause, reason.remedy, subject)
+                yield Obstacle(finding, Breaks.NOTHING, frozenset(), pods=pods)
+
+
+def _pending_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str, str]]:
+    """Return those of a DaemonSet and, if its network is not the cluster's, of its controllers."""
+    networks = networks_of(images_of(daemon_set))
+
+    def is_stalled(pod: Object) -> bool:
+        if dig(pod, "status", "phase") != "Pending":
+            return False
+        if evidence.network in networks:
+            is_owned = (controller_of(pod) or {}).get("uid") == dig(daemon_set, "metadata", "uid")
+            return is_owned and any(each["manifest"] for each in _states(evidence))
+        images = (str(each.get("image")) for each in items(pod, "spec", "containers"))
+        return networks_of(images) == networks
+
+    return frozenset((namespace_of(x), name_of(x)) for x in evidence.all("Pod") if is_stalled(x))
+
+
+def _states(evidence: Evidence) -> list[SystemPodState]:
+    return [each for node in evidence.nodes.values() for each in node["system_pods"]]
 
 
 def pods_without_network(evidence: Evidence) -> frozenset[tuple[str, str]]:
     """Return the pending pods that need the pod network, if no node has started it."""
-    own = [x for node in evidence.nodes.values() for x in node["system_pods"]]
-    is_awaited = [each["is_awaited"] for each in own if each["manifest"]]
+    is_awaited = [each["is_awaited"] for each in _states(evidence) if each["manifest"]]
     if not (is_awaited and all(is_awaited)):
         return frozenset()
     return frozenset(

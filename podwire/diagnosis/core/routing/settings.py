@@ -24,6 +24,7 @@ from podwire.diagnosis.core.routing.added_addresses import (
 )
 from podwire.diagnosis.core.routing.interfaces import renumbering
 from podwire.diagnosis.core.routing.lost_paths import LostPaths
+from podwire.diagnosis.core.routing.missing_network import stalled_manifests
 from podwire.diagnosis.core.routing.operator import operator_notes
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.changes.records import ObjectKey
@@ -208,6 +209,8 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     for node in evidence.nodes.values():
         system_pods += (_up_to_date(each, evidence) for each in node["system_pods"])
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
+    stalled = {tuple(each.finding.subject) for each in stalled_manifests(evidence)}
+    reasons = [each for each in reasons if each.subject not in stalled]
     reasons += _overruled(system_pods)
     reasons += operator_notes(evidence)
     of_dns = (each for review in evidence.dns_reviews.values() for each in review["ignored"])
