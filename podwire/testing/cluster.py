@@ -45,8 +45,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos, ClusterNodes, ClusterState):
     ``rbac=False`` lets every service account do everything, as the two old eras do by default.
     ``system_pods=True`` runs kube-proxy and the
     network's daemons as DaemonSets.  ``install_network=False`` implies that, and leaves the nodes
-    NotReady until the test applies the manifest of flannel or Calico.  ``ip_family`` is ``"ipv4"``,
-    the default, ``"dual"`` or ``"ipv6"``.
+    NotReady until the test applies the manifest of flannel or Calico; without ``network``, the
+    manifest selects it.  ``ip_family`` is ``"ipv4"``, the default, ``"dual"`` or ``"ipv6"``.
 
     ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
     a mapping such as ``{"count": 2, "delay": "10ms"}``.  ``timings`` and ``images`` are mappings

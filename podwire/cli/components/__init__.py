@@ -5,7 +5,8 @@ cluster's directory (``foreground.py``).  These parts make that possible:
 
 - ``adoption.py`` completes a node's options with the settings that its control plane has stored.
 - ``resumption.py`` completes a control plane's options with those of its last run.  If the user
-  changes the pod network, ``agents/node/cni_files.py`` prepares each node's disk.
+  changes the pod network, ``agents/node/cni_files.py`` prepares each node's disk.  A manifest
+  that selects another network changes the stored settings in the same way.
 - ``cluster/spec/node_addresses.py`` allocates a node's addresses, which
   ``cluster/state/node_registry.py`` stores under its name.  Gossip and Weave look up their seeds
   there.

@@ -137,7 +137,7 @@ DESCRIPTIONS: Final = {
     ),
     "installNetwork": (
         "With `false`, the nodes are NotReady until you apply the manifest of flannel or Calico. "
-        "It implies `systemPods`."
+        "Without `network.type`, the manifest selects the network. It implies `systemPods`."
     ),
     "rbac": (
         "Limit API clients to their roles. With `false`, the default of the eras 2017 and 2018, a "

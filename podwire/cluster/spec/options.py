@@ -291,7 +291,7 @@ FLAGS: Final = {
     "install_network": Flag(
         "--no-install-network",
         "leave the nodes NotReady until you apply the manifest of flannel or Calico, as after "
-        "'kubeadm init'; implies --system-pods",
+        "'kubeadm init'; without --network, the manifest selects it; implies --system-pods",
         switch_value=False,
     ),
     "images": _mapping_flag(

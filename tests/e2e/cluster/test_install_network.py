@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.support.cluster.network_manifests import check_installation, conditions
+from tests.support.cluster.network_manifests import (
+    calico,
+    check_installation,
+    check_network,
+    conditions,
+    replace_network,
+)
 from tests.support.cluster.operator_manifests import operator
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
@@ -66,7 +72,33 @@ def test_a_stopped_cluster_resumes_before_and_after_the_installation(home: Path)
         podwire.podwire("down")
 
 
-def test_separate_components_read_the_setting_from_the_cluster_file(home: Path) -> None:
+def test_the_installed_network_outlasts_a_crash_and_a_stop(home: Path) -> None:
+    podwire = Podwire(home, f"c{os.getpid()}")
+    podwire.dns = True
+    started = podwire.podwire(
+        "up", "--nodes", "2", "--no-install-network", "--detach", "--with-parent"
+    )
+    try:
+        podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+        assert "/kube-flannel.yml) or calico (kubectl apply -f https://" in started.err
+        podwire.podwire("hang", "node-1")
+        manifest = {"apiVersion": "v1", "kind": "List", "items": calico()}
+        assert podwire.kubectl("create", "-f", "-", stdin=json.dumps(manifest)).err == ""
+        wait_for("the cluster runs Calico", lambda: podwire.status()["network"] == "calico")
+        podwire.podwire("crash", "controlplane")
+        podwire.podwire("heal")
+        check_network(podwire, "calico")
+        assert [node["restarts"] for node in podwire.status()["nodes"]] == [0, 0]
+
+        podwire.podwire("stop")
+        podwire.podwire("start", "--with-parent")
+        check_network(podwire, "calico")
+        replace_network(podwire, "calico", "flannel")
+    finally:
+        podwire.podwire("down")
+
+
+def test_separate_components_follow_the_installed_manifest(home: Path) -> None:
     podwire = Podwire(home, name_with_free_block("m"))
     file = home / "without-network.yaml"
     file.write_text(json.dumps({"nodes": 2, "installNetwork": False}))
@@ -80,9 +112,10 @@ def test_separate_components_read_the_setting_from_the_cluster_file(home: Path) 
         podwire.env["KUBECONFIG"] = str(home / podwire.name / "kubeconfig")
         wait_for("all components are ready", lambda: is_up(podwire))
         assert network_keys(podwire) == []
-        assert "flannel starts with its pod" in terminals.screen("node-0").read_text()
+        assert "flannel or calico starts with its pod" in terminals.screen("node-0").read_text()
 
         check_installation(podwire, "flannel")
         assert len(network_keys(podwire)) == 3  # the configuration, and two leases
+        replace_network(podwire, "flannel", "calico")
     finally:
         terminals.close()

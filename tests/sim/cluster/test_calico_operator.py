@@ -273,10 +273,14 @@ async def run_hook(cluster: Cluster) -> None:
 async def test_an_installation_without_effect_warns(cluster: Cluster, remedy: str) -> None:
     await cluster.apply([x for x in definitions() if x["spec"]["group"] == "operator.tigera.io"])
     await cluster.apply(operator())
-    await cluster.wait(f"deployment/{NAME}", namespace=NAME)
     with pytest.warns(UserWarning, match=f"Installation default has no effect.*{remedy}"):
         await cluster.apply(installation())
-    await until_notes(cluster, remedy)
+    if "calico" in remedy:
+        with pytest.raises(TimeoutError, match=f"calico does not run.*{remedy}"):
+            await cluster.wait(f"deployment/{NAME}", namespace=NAME)
+    else:
+        await cluster.wait(f"deployment/{NAME}", namespace=NAME)
+        await until_notes(cluster, remedy)
 
     await run_hook(cluster)
     await cluster.wait("installation/default", "delete")

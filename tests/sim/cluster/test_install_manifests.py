@@ -99,16 +99,18 @@ async def test_flanneld_serves_its_health_in_a_system_pod(podwire_cluster: Clust
         pytest.param("calico-node", "felix", "flannel", marks=cluster_of("calico")),
     ],
 )
-async def test_networks_become_ready_without_system_pods(
+async def test_only_the_running_network_becomes_ready_without_system_pods(
     podwire_cluster: Cluster, container: str, daemon: str, other: str
 ) -> None:
-    cluster, everything = podwire_cluster, {"kube-flannel": True, "calico-node": True, "main": True}
+    cluster, is_calico = podwire_cluster, other == "flannel"
+    everything = {"kube-flannel": not is_calico, "calico-node": is_calico, "main": is_calico}
     await cluster.apply([*flannel(9099), *calico()])
     assert await ready(cluster) == everything
-    found = await notes(cluster)
-    assert f"{other} is idle" in found["network-idle"]
-    assert f"--network {other}" in found["network-idle"]
-    assert "does not follow this manifest" in found["setting-not-applied"]
+    problem, note = await cluster.diagnose(notes=True)
+    assert (problem.kind, problem.is_note) == ("network-idle", False)
+    assert f"{other} does not run" in problem.cause
+    assert f"--network {other}" in problem.remedy
+    assert "does not follow this manifest" in note.cause
     async with cluster.crash(f"node-0/{daemon}"):
         assert await ready(cluster) == everything | {container: False}
     assert await ready(cluster) == everything

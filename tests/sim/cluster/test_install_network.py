@@ -15,14 +15,13 @@ from podwire.emulator.kube.client.resource import (
     NAMESPACES,
     PODS,
 )
-from tests.support.cluster.network_manifests import MANIFESTS, calico, flannel
+from tests.support.cluster.network_manifests import MANIFESTS, RANGES, calico, flannel
 
 if TYPE_CHECKING:
     from podwire import Cluster, Finding
 
 pytestmark = pytest.mark.slow
 
-RANGES = {"flannel": "10.244.0.0/16", "calico": "192.168.0.0/16"}
 # Longer than a pod may be unready without an explanation.
 A_WHILE_S = 30
 
@@ -64,6 +63,12 @@ async def check_works(cluster: Cluster, pod_range: str) -> None:
         assert (await readiness(cluster, node))["status"] == "True"
         for address in addresses:
             assert (await cluster.exec(node, "ping", "-c1", address)).exit_code == 0
+
+
+async def ready_pods(cluster: Cluster, daemon_set: dict[str, Any]) -> int:
+    meta = daemon_set["metadata"]
+    found = await cluster.get(f"daemonset/{meta['name']}", namespace=meta["namespace"])
+    return found["status"]["numberReady"]
 
 
 async def only_finding(cluster: Cluster) -> Finding:
@@ -134,6 +139,7 @@ async def test_the_other_networks_manifest_names_the_command_for_a_new_cluster(
     finding = await only_finding(cluster)
     assert (finding.kind, command in finding.cause) == ("network-not-installed", True)
     assert (await readiness(cluster))["status"] == "False"
+    assert await ready_pods(cluster, MANIFESTS[other]()[-1]) == 0
 
 
 @cluster_of("flannel")
@@ -142,6 +148,7 @@ async def test_a_manifest_in_another_namespace_is_explained(podwire_cluster: Clu
     with pytest.warns(UserWarning, match=place):
         await podwire_cluster.apply(flannel(namespace="network"))
     assert place in (await only_finding(podwire_cluster)).cause
+    assert await ready_pods(podwire_cluster, flannel(namespace="network")[-1]) == 0
 
 
 @cluster_of("flannel", podCIDR="10.2.0.0/16")

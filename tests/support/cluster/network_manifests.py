@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from tests.support.harness import Podwire, wait_for
@@ -73,6 +74,7 @@ def calico(**variables: str) -> list[Object]:
 
 
 MANIFESTS = {"flannel": flannel, "calico": calico}
+RANGES = {"flannel": "10.244.0.0/16", "calico": "192.168.0.0/16"}
 
 
 def conditions(podwire: Podwire) -> list[str]:
@@ -87,6 +89,33 @@ def check_installation(podwire: Podwire, network: str) -> None:
     manifest = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[network]()}
     podwire.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
     wait_for("the nodes are ready", lambda: conditions(podwire) == ["True", "True"])
+    check_dns(podwire)
+
+
+def replace_network(podwire: Podwire, old: str, new: str) -> None:
+    """Delete one network's DaemonSet and install the other network, as a user's script does."""
+    podwire.kubectl("delete", "-f", "-", stdin=json.dumps(MANIFESTS[old]()[-1]))
+    objects = MANIFESTS[new]()
+    manifest = {"apiVersion": "v1", "kind": "List", "items": objects}
+    podwire.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+    podwire.kubectl("rollout", "status", "--timeout=60s", "-f", "-", stdin=json.dumps(objects[-1]))
+    check_network(podwire, new)
+
+
+def check_network(podwire: Podwire, network: str) -> None:
+    """Check that a cluster with two nodes runs a network, and its DNS pods have its addresses."""
+    assert podwire.status()["network"] == network
+    query = ("-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "-o")
+
+    def are_in_range() -> bool:
+        addresses = podwire.kubectl(*query, "jsonpath={.items[*].status.podIP}").out.split()
+        return [ip_address(x) in ip_network(RANGES[network]) for x in addresses] == [True, True]
+
+    wait_for(f"the DNS pods have addresses of {network}", are_in_range)
+    check_dns(podwire)
+
+
+def check_dns(podwire: Podwire) -> None:
     query = ("dig", "+short", "+time=1", "@10.3.0.10", "kubernetes.default.svc.cluster.local")
     for node in ("node-0", "node-1"):
         wait_for(

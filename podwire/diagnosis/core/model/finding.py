@@ -110,7 +110,7 @@ class FindingKind(StrEnum):
     NO_TUNNEL_ACROSS_ROUTER = "no-tunnel-across-router"  # Nodes in different subnets lack a tunnel.
     TUNNEL_TO_ROUTER = "tunnel-to-router"  # A route tunnels packets to a router.
     SETTING_NOT_APPLIED = "setting-not-applied"  # A setting or manifest has no effect on a daemon.
-    NETWORK_IDLE = "network-idle"  # A manifest installs a network other than the running one.
+    NETWORK_IDLE = "network-idle"  # A manifest installs a network that does not run.
     NO_POD_NETWORK = "no-pod-network"  # The network plugin cannot connect pods.
     NO_FREE_ADDRESS = "no-free-address"  # A node has no free pod address.
     STALE_SUBNET = "stale-subnet"  # A node's pods are in a subnet whose lease it has lost.
