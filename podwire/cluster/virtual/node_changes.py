@@ -90,18 +90,21 @@ class HostChanges(NodeChanges):
         self._reconfigure()
 
     async def _restart(self, name: str) -> None:
-        failed = self._cluster.failed
         while host := next((each for each in self._cluster.nodes if each.name == name), None):
             is_outdated = host.node.config.pod_network.name != host.config.pod_network.name
-            if host.is_leaving or not (is_outdated and host.host.is_up):
+            if not (is_outdated and host.host.is_up):
                 return
-            if failed.is_stopped(name):  # it hangs
+            if self._is_held(host):
                 await asyncio.sleep(HANG_POLL_S)
                 continue
             await host.kill()
-            if not (host.is_leaving or failed.is_stopped(name)):
+            if not self._is_held(host):
                 host.start()
                 self._site.on_change()
+
+    def _is_held(self, host: NodeHost) -> bool:
+        """Return whether a machine must not restart now, because of a fault or its removal."""
+        return host.is_leaving or self._cluster.failed.is_stopped(host.name)
 
     def _drop(self, name: str) -> None:
         cluster = self._cluster
