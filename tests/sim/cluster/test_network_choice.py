@@ -26,6 +26,8 @@ DAEMON_SETS = {
 }
 # In virtual seconds; it covers BGP's timers and the kubelet's backoff.
 TIMEOUT_S = 300
+# Longer than a pod may be unready without an explanation.
+A_WHILE_S = 30
 
 
 async def remove(cluster: Cluster, network: str) -> None:
@@ -115,7 +117,11 @@ async def test_failed_and_added_machines_get_the_installed_network(
 
 async def test_calicos_operator_selects_calico(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
+    await cluster.apply(flannel())
+    await check_runs(cluster, "flannel")
+    await remove(cluster, "flannel")
     await cluster.apply(operator())
     await cluster.wait("deployment/tigera-operator", namespace="tigera-operator")
-    (finding,) = await cluster.until(cluster.diagnose, timeout=TIMEOUT_S)
+    await asyncio.sleep(A_WHILE_S)
+    (finding,) = await cluster.diagnose()
     assert "Calico's operator has no Installation" in finding.cause

@@ -74,19 +74,19 @@ def _stalled_manifests(evidence: Evidence) -> Iterator[Obstacle]:
     running = running_of(evidence.network, _states(evidence))
     for daemon_set in evidence.all("DaemonSet"):
         for reason in running.reasons(daemon_set):
-            if pods := _pending_pods(evidence, daemon_set):
+            if pods := _stalled_pods(evidence, daemon_set):
                 subject = Subject("DaemonSet", name_of(daemon_set), namespace_of(daemon_set))
                 kind = FindingKind.NETWORK_IDLE
                 finding = Finding(kind, Depth.CONFIGURATION, reason.cause, reason.remedy, subject)
                 yield Obstacle(finding, Breaks.NOTHING, frozenset(), pods=pods)
 
 
-def _pending_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str, str]]:
+def _stalled_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str, str]]:
     """Return those of a DaemonSet and, if its network is not the cluster's, of its controllers."""
     networks = networks_of(images_of(daemon_set))
 
     def is_stalled(pod: Object) -> bool:
-        if dig(pod, "status", "phase") != "Pending":
+        if not _cannot_start(pod):
             return False
         if evidence.network in networks:
             is_owned = (controller_of(pod) or {}).get("uid") == dig(daemon_set, "metadata", "uid")
@@ -97,17 +97,26 @@ def _pending_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str
     return frozenset((namespace_of(x), name_of(x)) for x in evidence.all("Pod") if is_stalled(x))
 
 
+def _cannot_start(pod: Object) -> bool:
+    """A pod that ran before its node got another network keeps the phase Running."""
+    lists = ("initContainerStatuses", "containerStatuses")
+    containers = (each for name in lists for each in items(pod, "status", name))
+    reasons = (dig(each, "state", "waiting", "reason") for each in containers)
+    return dig(pod, "status", "phase") == "Pending" or "CreateContainerConfigError" in reasons
+
+
 def _states(evidence: Evidence) -> list[SystemPodState]:
     return [each for node in evidence.nodes.values() for each in node["system_pods"]]
 
 
 def pods_without_network(evidence: Evidence) -> frozenset[tuple[str, str]]:
-    """Return the pending pods that need the pod network, if no node has started it."""
+    """Return the unfinished pods that need the pod network, if no node has started it."""
     is_awaited = [each["is_awaited"] for each in _states(evidence) if each["manifest"]]
     if not (is_awaited and all(is_awaited)):
         return frozenset()
     return frozenset(
         (namespace_of(pod), name_of(pod))
         for pod in evidence.all("Pod")
-        if pod.get("status", {}).get("phase") == "Pending" and not pod["spec"].get("hostNetwork")
+        if dig(pod, "status", "phase") in ("Pending", "Running")
+        and not pod["spec"].get("hostNetwork")
     )
