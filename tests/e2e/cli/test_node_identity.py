@@ -108,7 +108,7 @@ def test_a_rejected_start_changes_no_record(terminals: Terminals) -> None:
         assert terminals.running["rejected"].wait(60) == 2
         del terminals.running["rejected"]
         assert message in terminals.screen("rejected").read_text()
-    assert len(files) == 2
+    assert len(files) == 3
     assert [file.read_text() for file in files] == before
 
 
