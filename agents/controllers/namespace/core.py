@@ -7,18 +7,27 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.kube.client.meta import is_deleting
+from podwire.emulator.kube.client.meta import is_deleting, parse_time
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 # Delays the deletion of a namespace until its contents are deleted.
 FINALIZER = "kubernetes"
+# Upstream's namespaceDeletionGracePeriod.  Manifests begin with their namespace, so "kubectl delete
+# -f" deletes it first, and fails if its objects are gone before kubectl reaches them.
+GRACE_PERIOD_S = 5.0
 
 
 def waits_to_be_emptied(namespace: Object) -> bool:
     """Whether a namespace is terminating and still has this controller's finalizer."""
     return is_deleting(namespace) and FINALIZER in _finalizers(namespace)
+
+
+def grace_left_s(namespace: Object, now: float) -> float:
+    """Return how long a terminating namespace keeps its contents; 0 if the clock was set back."""
+    age_s = now - parse_time(namespace["metadata"]["deletionTimestamp"])
+    return GRACE_PERIOD_S - age_s if 0 <= age_s < GRACE_PERIOD_S else 0.0
 
 
 def released(namespace: Object) -> Object:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.controllers.namespace.core import released, waits_to_be_emptied
+from podwire.agents.controllers.namespace.core import grace_left_s, released, waits_to_be_emptied
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -50,6 +50,8 @@ class NamespaceLoop:
         namespace = self._namespaces.lister.get("", name)
         if namespace is None or not waits_to_be_emptied(namespace):
             return None
+        if left_s := grace_left_s(namespace, self._context.now()):
+            return left_s
         try:
             # The informer may not know yet of a new namespace with the same name.
             namespace = await self._context.client.get(NAMESPACES, "", name)

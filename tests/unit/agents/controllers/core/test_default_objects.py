@@ -6,7 +6,7 @@ from typing import Any
 
 from podwire.agents.controllers.clusterdns import core as dns
 from podwire.agents.controllers.ingress import core as ingress
-from podwire.agents.controllers.namespace.core import released, waits_to_be_emptied
+from podwire.agents.controllers.namespace.core import grace_left_s, released, waits_to_be_emptied
 from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import plan_account
 from podwire.agents.controllers.serviceaccounttoken.core import (
@@ -160,3 +160,8 @@ def test_the_ingress_controller_serves_http_and_https_and_may_write_statuses() -
     writable = [each for each in objects["ClusterRole"]["rules"] if "patch" in each["verbs"]]
     assert [each["resources"] for each in writable] == [["ingresses/status"]]
     assert objects["ClusterRoleBinding"]["subjects"][0]["name"] == "ingress-nginx"
+
+
+def test_a_terminating_namespace_keeps_its_contents_for_five_seconds() -> None:
+    namespace = {"metadata": {"deletionTimestamp": "1970-01-01T00:01:40Z"}}
+    assert [grace_left_s(namespace, now) for now in (40, 100, 103, 105)] == [0, 5, 2, 0]
