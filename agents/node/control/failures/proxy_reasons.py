@@ -78,6 +78,15 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
             yield reason
 
 
+def unknown_pod_ranges(services: Services) -> Iterator[Reason]:
+    """Yield a reason for each IP family whose pools are all outside kube-proxy's range."""
+    for version, proxier in services.proxiers.items():
+        pools = [each for each in services.network_ranges if each.version == version]
+        known = proxier.node.cluster_cidr
+        if pools and known and not any(map(known.overlaps, pools)):
+            yield _outside_cluster_cidr(services, known, pools[0], "Services")
+
+
 def _outside_cluster_cidr(services: Services, known: Prefix, pool: Prefix, name: str) -> Reason:
     """Explain that kube-proxy takes the pods of a pool for clients outside the cluster."""
     cause = (

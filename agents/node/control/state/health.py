@@ -91,4 +91,9 @@ def system_pods(services: Services) -> list[SystemPodState]:
         return []
     from podwire.agents.node.system_pods.explanations import state_of
 
-    return [state_of(pods, each, services.config) for each in pods.systems]
+    proxy, *others = (state_of(pods, each, services.config) for each in pods.systems)
+    if services.network_ranges and proxy["pod"]:
+        from podwire.agents.node.control.failures.proxy_reasons import unknown_pod_ranges
+
+        proxy["overruled"] = [*proxy["overruled"], *unknown_pod_ranges(services)]
+    return [proxy, *others]
