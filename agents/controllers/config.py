@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.announcements import NetworkRoutes
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.topology import Topology
+    from podwire.emulator.spec.node_ranges import NodeRange
 
 
 @value_class
@@ -51,9 +52,11 @@ class ControllersConfig:
     signing_key: str = ""
     """The file with its key."""
     cluster_dns: str = ""
-    # If False, the nodes may stay NotReady, so cluster DNS does not wait for them.
-    expects_network: bool = True
     """The address of the cluster's DNS server; none is installed if empty."""
+    expects_network: bool = True
+    """If False, the nodes may stay NotReady, so cluster DNS does not wait for them."""
+    node_ranges: tuple[NodeRange, ...] = ()
+    """The ranges of the Nodes' ``spec.podCIDRs``; without any, the pod network sets those."""
     balancer_pool: str = ""
     """The addresses of LoadBalancer Services to which no IPAddressPool applies; a range for
     each IP family, separated by a comma."""

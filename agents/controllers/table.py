@@ -69,6 +69,7 @@ CONTROLLERS: Final = (
     "ephemeralvolume",
     "pvcprotection",
     "pvprotection",
+    "nodeipam",
     "nodelifecycle",
     "tainteviction",
     "podgc",

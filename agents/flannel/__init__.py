@@ -4,6 +4,7 @@ etcd holds one network configuration, and one key for each leased subnet, such a
 ``/coreos.com/network/subnets/10.2.59.0-24``.  flanneld, the daemon of a node, creates its own key
 and watches the others.  For each of them it adds a route, through VXLAN or directly (host-gw).
 ``core/leaser.py`` describes the states of a lease, and why two nodes cannot lease one subnet.
+If the user installs flannel with ``--kube-subnet-mgr``, the subnet is the Node's ``podCIDR``.
 
 The layout is that of every pod network (ARCHITECTURE.md, "Pod networks"):
 

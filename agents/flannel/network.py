@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient
 
 
@@ -78,6 +79,15 @@ class Flannel(FlannelNetworkSettings):
         from podwire.agents.flannel.node.system_pod import system_pod
 
         return system_pod(self.configuration, self.iface, has_policies=self.network_policies)
+
+    @classmethod
+    def adapt_manifest(cls, pod_cidr: Prefix) -> list[list[str]]:
+        """Replace the manifest's ``Network`` unless it contains the range."""
+        from podwire.agents.flannel.node.system_pod import UPSTREAM_NETWORK, set_networks
+
+        if pod_cidr.version != 4 or UPSTREAM_NETWORK.covers(pod_cidr):
+            return []
+        return set_networks({"Backend": {"Type": "vxlan"}}, [pod_cidr])
 
     async def add_family(self, etcd: EtcdClient) -> None:
         """Enable it in flannel's configuration."""

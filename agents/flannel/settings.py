@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from podwire.emulator.spec.fields import Fields
+    from podwire.emulator.spec.node_ranges import NodeRange
 
     Reservations = tuple[tuple[int, Prefix], ...]
 
@@ -202,6 +203,17 @@ class FlannelNetworkSettings(added_policies.NetworkWithAddedPolicies):
         """Return the subnets that are kept for the node with these addresses."""
         found = [subnet for ip, subnet in self.reservations if ip in addresses]
         return [*found, *filter(None, map(self.subnet6_of, found))]
+
+    def node_ranges(self) -> tuple[NodeRange, ...]:
+        """Apply ``subnetLen`` and ``reservations``."""
+        ipv6 = ((ip, self.subnet6_of(subnet)) for ip, subnet in self.reservations)
+        reserved6 = tuple((ip, subnet) for ip, subnet in ipv6 if subnet is not None)
+        return tuple(
+            each._replace(length=self.subnet_len, reserved=self.reservations)
+            if each.cidr.version == 4
+            else each._replace(reserved=reserved6)
+            for each in super().node_ranges()
+        )
 
     def stored_fields(self) -> Mapping[str, object]:
         """Those that the control plane writes to etcd once."""

@@ -29,7 +29,7 @@ from podwire.agents.pod_network.installations import BUILT_IN, OPERATOR_IMAGE, o
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.kube.client.announcements import uses_bgp
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, prefix_or_none
 from podwire.emulator.net.faults import BIRD, CRASH, KUBE_PROXY, KUBELET, SPEAKER
 from podwire.emulator.userland.shell.options import OptionError
 from podwire.emulator.userland.shell.processes import Processes
@@ -386,7 +386,13 @@ class Services:
             units=self.units,
             host_namespaces=self.host_namespaces,
             pod_ranges_changed=self._set_pod_ranges,
+            pod_cidrs=self._pod_cidrs,
         )
+
+    def _pod_cidrs(self) -> list[Prefix]:
+        node = None if self.kubelet is None else self.kubelet.node.known
+        texts = (node or {}).get("spec", {}).get("podCIDRs") or ()
+        return [*filter(None, map(prefix_or_none, texts))]
 
     def _proxy_nodes(self) -> list[ProxyNode]:
         """Return kube-proxy's settings for each IP version, primary first."""

@@ -135,6 +135,8 @@ class Machine:
     pod_ranges_changed: Callable[[Sequence[Prefix]], None] = lambda ranges: None
     # Like ``renew_pods``, but shortens the pods' grace periods to a number of seconds.
     renew_pods_within: Callable[[Iterable[str], float], None] = lambda sandbox_ids, grace_s: None
+    # Returns the ``spec.podCIDRs`` of this node's Node, as its kubelet last read them.
+    pod_cidrs: Callable[[], Sequence[Prefix]] = lambda: ()
 
 
 class UserspaceSwitch(Protocol):

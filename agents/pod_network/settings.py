@@ -11,6 +11,7 @@ from podwire.agents.pod_network.control_plane import ControlPlaneNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.wire import vxlan
+from podwire.emulator.spec.node_ranges import NodeRange
 
 if TYPE_CHECKING:
     import random
@@ -180,6 +181,22 @@ class Network:
         They are those from which state is created once, in etcd or on the nodes' disks.
         """
         return {}
+
+    def node_ranges(self) -> tuple[NodeRange, ...]:
+        """Return the ranges of the Nodes' ``podCIDRs`` with ``installNetwork: false``.
+
+        A subnet is a /24 or a /64, or a quarter of a smaller range.
+        """
+        usual = {4: 24, 6: 64}
+        return tuple(
+            NodeRange(cidr, min(max(usual[cidr.version], cidr.length + 2), cidr.width))
+            for cidr in self.pod_cidrs
+        )
+
+    @classmethod
+    def adapt_manifest(cls, pod_cidr: Prefix) -> list[list[str]]:
+        """Return the commands that the applied ``manifest`` needs in a cluster with this range."""
+        return []
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if the network cannot fit this many nodes; see ``require_subnets``."""

@@ -162,8 +162,8 @@ flannel:
   - text: etcd v2
     untested: flannel has no setting for it; its release decides.
   - text: >-
-      the Kubernetes subnet manager (`--kube-subnet-mgr` is accepted, and Nodes have its annotations,
-      but leases stay in etcd)
+      leases without etcd (`--kube-subnet-mgr` uses the Node's `podCIDR` and sets its annotations,
+      but nodes read each other's leases in etcd)
     probes:
       - cluster: {network: flannel, systemPods: true}
         run: |

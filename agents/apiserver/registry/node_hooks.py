@@ -1,8 +1,8 @@
 """Sets a Node's ``spec.podCIDRs`` to the subnets that its pod network has given it.
 
-Upstream allocates them first, and the network obeys.  Here the network decides, and may move a node
-to other subnets, so the node reports them in an annotation.  That needs no additional write, and
-the fields themselves stay immutable for clients.
+Upstream allocates them first, and the network obeys; so it is here if the user installs the network.
+A supplied network decides itself, and may move a node to other subnets, so the node reports them in
+an annotation.  That needs no additional write, and the fields stay immutable for clients.
 """
 
 from __future__ import annotations

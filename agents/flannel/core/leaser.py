@@ -28,6 +28,9 @@ takes the first of these that fits the network configuration:
 4. A random one of the first free subnets.  If all nodes chose the very first, only one of those
    that start together would succeed in each round.
 
+With ``--kube-subnet-mgr``, the control plane has assigned the subnet, as the Node's ``podCIDR``.
+The lease then only announces it, and replaces any lease that overlaps it.
+
 Invariants
 ----------
 
@@ -110,11 +113,14 @@ class SubnetLeaser:
         rng: random.Random,
         former_ips: frozenset[int] = frozenset(),
         previous6: Prefix | None = None,
+        assigned: Sequence[Prefix] = (),
     ) -> None:
         """``previous`` and ``previous6`` are the subnets of an existing subnet.env, or None.
 
-        The node keeps them if their lease names one of ``former_ips``.
+        The node keeps them if their lease names one of ``former_ips``.  In the IP families of
+        ``assigned``, it accepts only those subnets.
         """
+        self._assigned = {each.version: each for each in assigned}
         self._former_ips = former_ips
         self._config = config
         self._public_ip = public_ip
@@ -152,6 +158,10 @@ class SubnetLeaser:
         if former is not None:
             notes.append(f"Found previously leased subnet ({former.subnet}), reusing")
             return Decision(Reuse(former), tuple(delete), tuple(notes))
+        for lease in leases:
+            if lease not in delete and self._overlaps_assigned(lease):
+                notes.append(f"Found lease ({lease.subnet}) that overlaps the PodCIDR, deleting")
+                delete.append(lease)
         kept = [lease for lease in leases if lease not in delete]
         subnet = self._choose(self._config, [lease.subnet for lease in kept], notes)
         ipv6 = None
@@ -169,10 +179,20 @@ class SubnetLeaser:
     def _is_compatible(self, lease: Lease) -> bool:
         config = self._config
         if config.ipv6 is None or lease.ipv6 is None:
-            return config.ipv6 is None and lease.ipv6 is None and config.is_compatible(lease.subnet)
-        return config.is_compatible(lease.subnet) and config.ipv6.is_compatible(lease.ipv6)
+            return config.ipv6 is None and lease.ipv6 is None and self._fits(config, lease.subnet)
+        return self._fits(config, lease.subnet) and self._fits(config.ipv6, lease.ipv6)
+
+    def _fits(self, config: NetworkConfig, subnet: Prefix) -> bool:
+        assigned = self._assigned.get(subnet.version)
+        return config.is_compatible(subnet) if assigned is None else subnet == assigned
+
+    def _overlaps_assigned(self, lease: Lease) -> bool:
+        subnets = [*filter(None, lease.key)]
+        return any(own.overlaps(each) for own in self._assigned.values() for each in subnets)
 
     def _choose(self, config: NetworkConfig, held: list[Prefix], notes: list[str]) -> Prefix:
+        if (assigned := self._assigned.get(config.network.version)) is not None:
+            return assigned
         return self._previous_subnet(config, held, notes) or self._allocate(config, held, notes)
 
     def _previous_subnet(

@@ -131,6 +131,8 @@ class FlannelConfig:
     backend: BackendConfig | None = None
     # Each replaces that configuration's network of its IP family.
     networks: tuple[Prefix, ...] = ()
+    # With --kube-subnet-mgr, the Node's podCIDRs, which the lease must have.
+    pod_cidrs: tuple[Prefix, ...] = ()
     # The IP versions that the network configuration must enable, and the NIC's IPv6 address.
     families: tuple[int, ...] = (4,)
     node_ip6: int = 0
@@ -285,7 +287,14 @@ class _Flanneld:
             previous6=previous_subnet(path, 6, self._log) if self._network.ipv6 else None,
             rng=self._env.rng,
             former_ips=self._config.former_ips,
+            assigned=self._config.pod_cidrs,
         )
+        for cidr in self._config.pod_cidrs:
+            self._log.info(
+                "Creating the node lease for IPv%d. This is the n.Spec.PodCIDRs: [%s]",
+                cidr.version,
+                " ".join(map(str, self._config.pod_cidrs)),
+            )
         for _ in range(RACE_RETRIES):
             leases, revision = await self._retry(self._registry.leases)
             decision = leaser.propose(leases)

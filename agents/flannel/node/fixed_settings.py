@@ -48,7 +48,6 @@ FLAGS: Final[Table] = {
 VARIABLES: Final[Table] = {
     # These serve the connection to the API server, and the Kubernetes subnet manager.
     **each_of("POD_NAME POD_NAMESPACE EVENT_QUEUE_DEPTH CONT_WHEN_CACHE_NOT_READY"),
-    "FLANNELD_KUBE_SUBNET_MGR": ACCEPTED,
     "NODE_NAME": Fixed("flanneld uses the name of its Node", "$(spec.nodeName)"),
     "KUBERNETES_SERVICE_*": Fixed(_OWN_ETCD),
     **{f"FLANNELD_{flag.upper().replace('-', '_')}": entry for flag, entry in FLAGS.items()},

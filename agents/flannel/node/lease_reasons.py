@@ -69,15 +69,20 @@ def stale_bridge(former: Prefix, current: Prefix, node: str) -> Misconfiguration
     )
 
 
-def out_of_subnets(error: str, node: str, former: Sequence[Prefix]) -> Misconfiguration:
+def out_of_subnets(
+    error: str, node: str, former: Sequence[Prefix], *, uses_pod_cidr: bool
+) -> Misconfiguration:
     """Describe a flanneld that exits with ``error``; its bridge is still in ``former`` subnets."""
     effect = "no pod starts there"
     if former:
         effect = f"its pods in {former[0]}, whose lease it has lost, are unreachable"
     cause = f"{node} has no pod subnet, so {effect}: flanneld exits with '{error}'."
+    other = "wait until the lease of a failed node expires"
+    if uses_pod_cidr:
+        other = "delete the Node of a failed one"
     remedy = (
-        "Remove a node, or wait until the lease of a failed node expires; flanneld then takes that "
-        "subnet. For more subnets, create the cluster with a shorter podCIDR or a longer subnetLen."
+        f"Remove a node, or {other}; flanneld then takes that subnet. For more subnets, create the "
+        "cluster with a shorter podCIDR or a longer subnetLen."
     )
     return Misconfiguration("no-free-subnet", cause, remedy)
 

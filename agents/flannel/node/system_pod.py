@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import json
+import shlex
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.cni.conf import default_conf
@@ -33,9 +35,13 @@ if TYPE_CHECKING:
 
 FILE: Final = "net-conf.json"
 CNI_FILE: Final = "cni-conf.json"
-# Nodes have their podCIDR and annotations with or without the second one.
-_SWITCHES: Final = ("ip-masq", "kube-subnet-mgr")
-_MASQ_VARIABLE: Final = "FLANNELD_IP_MASQ"
+IP_MASQ: Final = "ip-masq"
+KUBE_SUBNET_MGR: Final = "kube-subnet-mgr"
+# The boolean flags, and their variables.
+_SWITCHES: Final = {IP_MASQ: "FLANNELD_IP_MASQ", KUBE_SUBNET_MGR: "FLANNELD_KUBE_SUBNET_MGR"}
+_HEALTH_VARIABLES: Final = ("FLANNELD_HEALTHZ_PORT", "FLANNELD_HEALTHZ_IP")
+_NETWORK_FIELDS: Final = {4: "Network", 6: "IPv6Network"}
+NO_LEASE: Final = "Error registering network: failed to acquire lease"
 # The Network of upstream's manifest, which assumes the usual range of a cluster.
 UPSTREAM_NETWORK: Final = Prefix.parse("10.244.0.0/16")
 # By IP version: the least MTU of the family, and VXLAN's headers.
@@ -56,8 +62,8 @@ def system_pod(
         (FLANNELD,),
         {"args": ["--ip-masq", *iface.args()]},
         read_flags=(*FLAGS, *_SWITCHES, "healthz-port", "healthz-ip"),
-        read_variables=(*VARIABLES, _MASQ_VARIABLE, "FLANNELD_HEALTHZ_PORT", "FLANNELD_HEALTHZ_IP"),
-        switches=_SWITCHES,
+        read_variables=(*VARIABLES, *_SWITCHES.values(), *_HEALTH_VARIABLES),
+        switches=(*_SWITCHES,),
         fixed_flags=fixed_settings.FLAGS,
         fixed_variables=fixed_settings.VARIABLES,
     )
@@ -81,16 +87,26 @@ def system_pod(
     )
 
 
-def read_ip_masq(argv: Sequence[str], env: Mapping[str, str]) -> bool:
-    """Return the value of ``--ip-masq``, or else of its variable; raises ConfigError."""
-    text = env.get(_MASQ_VARIABLE) or "false"
+def read_switch(name: str, argv: Sequence[str], env: Mapping[str, str]) -> bool:
+    """Return the value of a boolean flag, or else of its variable; raises ConfigError."""
+    text = env.get(_SWITCHES[name]) or "false"
     for word in argv:
         flag, value = split_flag(word)
-        if flag == "ip-masq":
+        if flag == name:
             text = "true" if value is None else value
     if (is_on := parse_bool(text)) is None:
-        raise ConfigError(f'invalid boolean value "{text}" for -ip-masq: parse error')
+        raise ConfigError(f'invalid boolean value "{text}" for -{name}: parse error')
     return is_on
+
+
+def set_networks(document: Mapping[str, object], networks: Sequence[Prefix]) -> list[list[str]]:
+    """Return the commands that run flanneld with these networks in a document of net-conf.json."""
+    values = {_NETWORK_FIELDS[each.version]: str(each) for each in networks}
+    others = {key: value for key, value in document.items() if key.lower() not in folded(values)}
+    patch = json.dumps({"data": {FILE: json.dumps(values | others)}})
+    pod = system_pod(document)
+    target = f"configmap/{pod.config_map}"
+    return [["kubectl", "-n", pod.namespace, "patch", target, "-p", patch], pod.restart()]
 
 
 def read_networks(
@@ -99,7 +115,7 @@ def read_networks(
     """Return the edited networks of a valid net-conf.json; raises ConfigError.
 
     ``subnets`` are those that the node has.  In a cluster with the range ``usual``, upstream's
-    Network means that range.
+    Network means that range.  The second line of an error has the remedy.
     """
     edited = {
         each.network.version: each.network for each in parse_network_config(text.encode()).families
@@ -108,23 +124,40 @@ def read_networks(
         del edited[4]
     ranges = [each.network for each in installed.families]
     networks = tuple(edited[x.version] for x in ranges if edited.get(x.version, x) != x)
-    failed = "Error registering network: failed to acquire lease"
-    for network in networks:
-        for subnet in subnets:
-            if subnet.version == network.version and not network.covers(subnet):
-                field = "PodCIDR" if subnet.version == 4 else "IPv6 PodCIDR"
-                raise ConfigError(
-                    f'{failed}: subnet "{network}" specified in the flannel net config doesn\'t '
-                    f'contain "{subnet}" {field} of the "{node}" node'
-                )
-    for own, each in zip(ranges, installed.with_networks(networks).families, strict=True):
-        if each.subnet_min > each.subnet_max:
-            raise ConfigError(
-                f'{failed}: node "{node}" pod cidr not assigned: {each.network} has no subnet of '
-                f"the cluster's pod range; use {own} in {FILE}, or create the cluster with "
-                f"--pod-cidr {each.network}"
-            )
+    narrowed = installed.with_networks(networks)
+    if problem := outside_networks(networks, node, subnets) or _no_subnet(narrowed, node, subnets):
+        commands = " && ".join(map(shlex.join, set_networks(json.loads(text), ranges)))
+        raise ConfigError(
+            f"{NO_LEASE}: {problem}\nTo use the cluster's pod range, "
+            f"{' and '.join(map(str, ranges))}, run: {commands}"
+        )
     return networks
+
+
+def outside_networks(networks: Sequence[Prefix], node: str, subnets: Sequence[Prefix]) -> str:
+    """Return upstream's error if a node's subnet is outside its family's network, or ""."""
+    for network, subnet in itertools.product(networks, subnets):
+        if subnet.version == network.version and not network.covers(subnet):
+            field = "PodCIDR" if subnet.version == 4 else "IPv6 PodCIDR"
+            return (
+                f'subnet "{network}" specified in the flannel net config doesn\'t '
+                f'contain "{subnet}" {field} of the "{node}" node'
+            )
+    return ""
+
+
+def not_assigned(node: str) -> str:
+    """Return upstream's error for a Node without ``podCIDR``."""
+    return f'node "{node}" pod cidr not assigned'
+
+
+def _no_subnet(config: NetworkConfig, node: str, subnets: Sequence[Prefix]) -> str:
+    """Return the error if a node still needs a subnet, and the configuration has none, or ""."""
+    versions = {each.version for each in subnets}
+    for each in config.families:
+        if each.network.version not in versions and each.subnet_min > each.subnet_max:
+            return f"{not_assigned(node)}: {each.network} has no subnet of the cluster's pod range"
+    return ""
 
 
 def read_backend(

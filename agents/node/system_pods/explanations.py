@@ -56,7 +56,8 @@ def state_of(pods: SystemPods, system: SystemPod, config: NodeConfig) -> SystemP
         logs = ["kubectl", "-n", system.namespace, "logs", start.pod.name]
         failure = Reason("daemon-no-pod", start.error, "Correct that setting; for the log", [logs])
         if edit := _responsible(pods, system, ""):
-            failure = failure._replace(cause=f"{edit.setting} ({start.error})")
+            # Further lines of the error have the daemon's own remedy.
+            failure = failure._replace(cause=f"{edit.setting} ({start.error.splitlines()[0]})")
             failure = failure._replace(remedy=edit.remedy, commands=edit.commands)
         state["failure"] = failure
     return state

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.text.phrases import without_middle
-from podwire.emulator.kube.apimachinery.node_annotations import POD_CIDRS
+from podwire.emulator.kube.apimachinery.node_annotations import POD_CIDRS, POD_SUBNETS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.faults import Impairment
 
-# The subnets of the node's pods, with commas between them.
-POD_SUBNETS: Final = "podwire.dev/pod-subnets"
 # Links that are not whole, as JSON by the address at the other end:
 # {"172.17.4.201": {"fault": "node-0 ↔ node-1 is cut …", "loss": 100, "via": "172.17.4.203"}}.
 # ``loss`` is in percent, ``via`` is the first relay.

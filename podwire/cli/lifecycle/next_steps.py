@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING
 
 from podwire.agents.networks import WITHOUT_RELAYS
@@ -96,6 +97,8 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     installation = ""
     if network.manifest is not None and not plan.spec.installs_network:
         installation = f"  {kubectl} apply -f {network.manifest.url}   # makes the nodes Ready\n"
+        for _, *arguments in network.adapt_manifest(network.pod_cidr):
+            installation += f"  {kubectl} {shlex.join(arguments)}\n"
     texts = (joining, graph_note(plan.spec), advice, lifetime.description())
     notes = "".join(f"\n{note}\n" for note in texts if note)
     result = f"Cluster {plan.spec.name!r} is up"

@@ -207,6 +207,7 @@ def controlplane_config(
         holder=holder_of(plan),
         balancer_mode=plan.spec.balancer_mode,
         topology=lambda: plan.topology,
+        node_ranges=plan.spec.node_ranges,
         awaited_pod=awaited,
     )
 

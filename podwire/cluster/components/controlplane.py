@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.topology import Topology
+    from podwire.emulator.spec.node_ranges import NodeRange
     from podwire.etcd.core.access import EtcdAccess
 
 
@@ -68,6 +69,7 @@ class ControlPlaneConfig:
     controller_names: tuple[str, ...] = CONTROLLERS
     # With ``installNetwork: false``, the DaemonSet that the user creates.
     awaited_pod: SystemPod | None = None
+    node_ranges: tuple[NodeRange, ...] = ()
 
 
 async def run_controlplane(
@@ -128,6 +130,7 @@ def controllers_config(
         config.controllers,
         cluster_dns=config.cluster_dns,
         expects_network=config.awaited_pod is None,
+        node_ranges=config.node_ranges,
         behavior=config.controller_behavior,
         balancer_pool=config.balancer_pool,
         balancer_mode=config.balancer_mode,

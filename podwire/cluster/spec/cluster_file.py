@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.fabric.layout import Fabric, Layout
     from podwire.emulator.base.eras import Era
     from podwire.emulator.net.graphs.graph import Graph
+    from podwire.emulator.spec.node_ranges import NodeRange
 
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
@@ -179,6 +180,11 @@ class ClusterSpec:
     def service_cidrs(self) -> tuple[Prefix, ...]:
         """The ranges of ClusterIPs, primary first."""
         return in_order(self.families, self.service_cidr, self.service_cidr6)
+
+    @property
+    def node_ranges(self) -> tuple[NodeRange, ...]:
+        """The ranges of the Nodes' ``podCIDRs``; none if the supplied network sets those."""
+        return () if self.installs_network else self.network.node_ranges()
 
     @property
     def balancer_pools(self) -> tuple[Prefix, ...]:

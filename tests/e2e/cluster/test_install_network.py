@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.support.cluster.network_manifests import check_installation, conditions
+from tests.support.cluster.network_manifests import check_installation, conditions, flannel
 from tests.support.cluster.operator_manifests import operator
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
@@ -84,5 +84,8 @@ def test_separate_components_read_the_setting_from_the_cluster_file(home: Path) 
 
         check_installation(podwire, "flannel")
         assert len(network_keys(podwire)) == 3  # the configuration, and two leases
+
+        manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": flannel()})
+        podwire.kubectl("delete", "-f", "-", stdin=manifest)
     finally:
         terminals.close()

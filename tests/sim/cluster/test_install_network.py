@@ -13,6 +13,7 @@ from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
     DEFINITIONS,
     NAMESPACES,
+    NODES,
     PODS,
 )
 from tests.support.cluster.network_manifests import MANIFESTS, calico, flannel
@@ -147,21 +148,109 @@ async def test_a_manifest_in_another_namespace_is_explained(podwire_cluster: Clu
 @cluster_of("flannel", podCIDR="10.2.0.0/16")
 async def test_flannel_starts_only_with_the_range_of_the_cluster(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await cluster.apply(flannel())
+    await cluster.apply(flannel(backend="host-gw"))
     await asyncio.sleep(A_WHILE_S)
-    advice = "use 10.2.0.0/16 in net-conf.json, or create the cluster with --pod-cidr 10.244.0.0/16"
-    assert [advice in each.cause for each in await cluster.diagnose()] == [True, True]
+    error = 'subnet "10.244.0.0/16" specified in the flannel net config doesn\'t contain "10.2.'
+    assert [error in each.cause for each in await cluster.diagnose()] == [True, True]
     assert (await readiness(cluster))["status"] == "False"
 
-    await cluster.apply(flannel("10.2.0.0/16", "host-gw"))
+    log = await sh(cluster, "kubectl -n kube-flannel logs daemonset/kube-flannel-ds")
+    await sh(cluster, log.partition("pod range, 10.2.0.0/16, run: ")[2])
     await check_works(cluster, "10.2.0.0/16")
     assert "flannel.1" not in await sh(cluster, "ip link")
+
+
+@cluster_of("flannel", podCIDR="192.168.0.0/16")
+async def test_the_advice_adapts_the_manifest_to_the_range(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    apply, _, edits = (await only_finding(cluster)).remedy.partition(" && ")
+    assert apply.endswith("/kube-flannel.yml")
+    await cluster.apply(flannel())
+    await sh(cluster, edits)
+    await check_works(cluster, "192.168.0.0/16")
+
+
+async def pod_cidrs(cluster: Cluster) -> dict[str, list[str]]:
+    nodes = (await cluster._api.client.list(NODES)).items
+    return {each["metadata"]["name"]: each["spec"].get("podCIDRs", []) for each in nodes}
+
+
+async def flannel_subnets(cluster: Cluster, node: str) -> list[str]:
+    text = (await cluster.exec(node, "grep", "SUBNET=", "/run/flannel/subnet.env")).stdout
+    return [str(ip_network(line.partition("=")[2], strict=False)) for line in text.split()]
+
+
+IPV4_SUBNETS = ["10.244.0.0/24", "10.244.1.0/24"]
+IPV6_SUBNETS = ["fd00:10:244::/64", "fd00:10:244:1::/64"]
+
+
+@pytest.mark.parametrize(
+    "families",
+    [
+        pytest.param(
+            families,
+            id=name,
+            marks=pytest.mark.podwire(
+                time="virtual", nodes=2, install_network=False, network="flannel", ip_family=name
+            ),
+        )
+        for name, families in (("dual", [IPV4_SUBNETS, IPV6_SUBNETS]), ("ipv6", [IPV6_SUBNETS]))
+    ],
+)
+async def test_flannel_uses_the_subnets_that_the_nodes_had_before(
+    podwire_cluster: Cluster, families: list[list[str]]
+) -> None:
+    cluster = podwire_cluster
+    await only_finding(cluster)
+    before = await pod_cidrs(cluster)
+    assert {*map(tuple, before.values())} == {*zip(*families, strict=True)}
+
+    await cluster.apply(flannel())
+    await asyncio.sleep(A_WHILE_S)
+    assert await cluster.diagnose() == []
+    assert {node: await flannel_subnets(cluster, node) for node in before} == before
+    assert await pod_cidrs(cluster) == before
+
+
+@cluster_of("flannel", podCIDR="10.244.0.0/22")
+async def test_a_node_without_a_pod_cidr_gets_that_of_a_deleted_node(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(flannel())
+    absent = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in "ab"]
+    await cluster.apply(absent)
+    added = await cluster.add_node()
+    await asyncio.sleep(A_WHILE_S)
+    error = f'node "{added}" pod cidr not assigned'
+    assert any(error in each.cause for each in await cluster.diagnose())
+
+    released = (await pod_cidrs(cluster))["a"]
+    await sh(cluster, "kubectl delete node a b")
+    await check_works(cluster, "10.244.0.0/22")
+    assert await flannel_subnets(cluster, added) == released
+
+
+@cluster_of("flannel")
+async def test_without_the_subnet_manager_flannel_picks_a_subnet(podwire_cluster: Cluster) -> None:
+    cluster, manifest = podwire_cluster, flannel()
+    manifest[-1]["spec"]["template"]["spec"]["containers"][0]["args"] = ["--ip-masq"]
+    await cluster.apply(manifest)
+    await check_works(cluster, RANGES["flannel"])
+    log = await sh(cluster, "kubectl -n kube-flannel logs daemonset/kube-flannel-ds")
+    assert "Picking subnet" in log
+    leased = {node: await flannel_subnets(cluster, node) for node in cluster.nodes}
+    assert await pod_cidrs(cluster) == leased
 
 
 @cluster_of("calico")
 async def test_calico_takes_any_range_from_its_manifest(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await cluster.apply(calico(CALICO_IPV4POOL_CIDR="10.48.0.0/16"))
+    await asyncio.sleep(A_WHILE_S)
+    (note,) = await cluster.diagnose(notes=True)
+    assert "10.48.0.0/16 is outside kube-proxy's clusterCIDR 192.168.0.0/16" in note.cause
+    await sh(cluster, note.cause.partition("restart kube-proxy: ")[2])
     await check_works(cluster, "10.48.0.0/16")
     assert (await cluster.get("ippool/default-ipv4-ippool"))["spec"]["cidr"] == "10.48.0.0/16"
 

@@ -29,7 +29,7 @@ def flannel(
         "name": "kube-flannel",
         "image": "ghcr.io/flannel-io/flannel:v0.27.3",
         "command": ["/opt/bin/flanneld"],
-        "args": ["--ip-masq"],
+        "args": ["--ip-masq", "--kube-subnet-mgr"],
         "volumeMounts": [{"name": "settings", "mountPath": "/etc/kube-flannel"}],
     }
     volumes = [{"name": "settings", "configMap": {"name": "kube-flannel-cfg"}}]
@@ -81,9 +81,17 @@ def conditions(podwire: Podwire) -> list[str]:
     return podwire.kubectl("get", "nodes", "-o", path).out.split()
 
 
+def pod_cidrs(podwire: Podwire) -> list[str]:
+    """Return the ``podCIDR`` of each node that has one."""
+    return podwire.kubectl("get", "nodes", "-o", "jsonpath={.items[*].spec.podCIDR}").out.split()
+
+
 def check_installation(podwire: Podwire, network: str) -> None:
     """Install the network of a cluster with two nodes, and check that this makes it work."""
     assert conditions(podwire) == ["False", "False"]
+    base = {"flannel": "10.244", "calico": "192.168"}[network]
+    subnets = [f"{base}.0.0/24", f"{base}.1.0/24"]
+    wait_for("the nodes have podCIDRs", lambda: sorted(pod_cidrs(podwire)) == subnets)
     manifest = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[network]()}
     podwire.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
     wait_for("the nodes are ready", lambda: conditions(podwire) == ["True", "True"])

@@ -111,8 +111,8 @@ def _check_ranges(installation: Object, cidrs: Sequence[Prefix], ranges: Sequenc
             "installation", installation, (*_POOLS, index, "cidr"), str(own[cidr.version])
         )
         raise UsageError(
-            f"{problem}. Create the cluster with --pod-cidr {wanted} (podSubnet for kind), or use "
-            f"its range: {shlex.join(patch)}"
+            f"{problem}. Create the cluster with the pod range {wanted}, or use its range: "
+            f"{shlex.join(patch)}"
         )
     for version in sorted(own.keys() - {cidr.version for cidr in cidrs}):
         patch = assign("installation", installation, (*_POOLS, "-"), {"cidr": str(own[version])})

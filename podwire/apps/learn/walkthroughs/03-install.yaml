@@ -66,7 +66,13 @@ steps:
     kubectl -n kube-system get configmap kube-proxy -o yaml | grep clusterCIDR
     ```
 
-    The first part of the manifest configures flannel. `Network` must contain that range,
+    The control plane has already given each node one /24 of it, the Node's `podCIDR`:
+
+    ```sh
+    kubectl describe nodes | grep PodCIDR:
+    ```
+
+    The first part of the manifest configures flannel. `Network` must contain the range,
     and `Backend` selects how packets travel between nodes:
 
     ```sh
@@ -101,7 +107,7 @@ steps:
           containers:
           - name: kube-flannel
             image: ghcr.io/flannel-io/flannel:v0.28.9
-            command: [/opt/bin/flanneld, --ip-masq]
+            command: [/opt/bin/flanneld, --ip-masq, --kube-subnet-mgr]
             volumeMounts: [{name: settings, mountPath: /etc/kube-flannel}]
           volumes: [{name: settings, configMap: {name: kube-flannel-cfg}}]
     EOF
@@ -144,16 +150,16 @@ steps:
     ```
 - title: Each node takes a lease
   text: |
-    Each flanneld has claimed one /24 of the range for the pods of its node. It writes that
+    With `--kube-subnet-mgr`, each flanneld takes its Node's `podCIDR`. It writes that
     subnet to a file, from which the CNI plugin learns which addresses it may assign:
 
     ```sh
     podwire exec node-0 -- cat /run/flannel/subnet.env
     ```
 
-    It also publishes the claim, its *lease*, for the other nodes. This cluster keeps the
-    leases in etcd; with the option `--kube-subnet-mgr`, a real flanneld uses the Node
-    objects instead.
+    It also publishes the subnet and its address, its *lease*, for the other nodes. This
+    cluster keeps the leases in etcd; with that option, a real flanneld keeps them only in
+    the Nodes' annotations.
 
     ```sh
     podwire exec node-0 -- etcdctl --endpoints=http://172.17.4.51:2379 \

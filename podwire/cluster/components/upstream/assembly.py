@@ -50,6 +50,7 @@ from podwire.cluster.components.upstream.restoration import keep_add_on_kinds
 from podwire.cluster.state.credentials import CONTROLLERS, Credentials
 from podwire.cluster.supervisor.zygote import ACCEPTS_NODES
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import NODES
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
@@ -136,7 +137,8 @@ class _Start:
             table.load(name)
 
         await self._write_first_objects(extensions)
-        await self._launcher.start_controller_manager()
+        nodes = (await self._client.list(NODES)).items if self._config.node_ranges else []
+        await self._launcher.start_controller_manager(nodes)
         await self._launcher.start_scheduler()
         self._on_step(ACCEPTS_NODES)
         self._start_add_ons()

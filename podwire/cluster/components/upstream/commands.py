@@ -9,20 +9,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.state.credentials import CONTROLLERS, FRONT_PROXY, SCHEDULER
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from podwire.cluster.components.upstream.files import Files
     from podwire.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.spec.node_ranges import NodeRange
 
     Flags = dict[str, object]
 
 # Upstream's --node-monitor-period, and how many such periods a shorter grace period has.
 NODE_MONITOR_PERIOD_S: Final = 5.0
 CHECKS_PER_GRACE_PERIOD: Final = 10
+# Upstream's clusterSubnetMaxDiff: it rejects an IPv6 range of more subnets than this can number.
+MAX_IPV6_SUBNET_BITS: Final = 16
 
 # The supervisor runs one of each program, so a restarted one need not wait for its own old lease.
 # Without a port, the controller manager and the scheduler offer nothing to other users of the host.
@@ -127,8 +132,8 @@ def _audit_flags(files: Files) -> Flags:
     }
 
 
-def controller_manager_flags(plan: ClusterPlan, files: Files) -> Flags:
-    """Return the flags of kube-controller-manager."""
+def controller_manager_flags(plan: ClusterPlan, files: Files, nodes: Sequence[Object]) -> Flags:
+    """Return the flags of kube-controller-manager, in a cluster that has these Nodes."""
     credentials = files.credentials
     grace_s = plan.spec.timings.not_ready_after_s
     period_s = min(NODE_MONITOR_PERIOD_S, grace_s / CHECKS_PER_GRACE_PERIOD)
@@ -147,7 +152,26 @@ def controller_manager_flags(plan: ClusterPlan, files: Files) -> Flags:
         "node-monitor-grace-period": f"{grace_s:.3f}s",
         "node-monitor-period": f"{period_s:.3f}s",
         "flex-volume-plugin-dir": files.volume_plugins,
+        **allocation_flags(plan.spec.node_ranges, nodes),
     }
+
+
+def allocation_flags(ranges: Sequence[NodeRange], nodes: Sequence[Object]) -> Flags:
+    """Return the flags that give Nodes their ``podCIDRs``, if those that they have permit it.
+
+    The controller manager would exit for a subnet outside the ranges, as a former network leaves.
+    """
+    taken = (Prefix.parse_any(x) for node in nodes for x in items(node, "spec", "podCIDRs"))
+    if not ranges or not all(any(each.cidr.covers(x) for each in ranges) for x in taken):
+        return {}
+    flags: Flags = {
+        "allocate-node-cidrs": "true",
+        "cluster-cidr": ",".join(str(each.cidr) for each in ranges),
+    }
+    for cidr, length, _ in ranges:
+        longest = cidr.length + MAX_IPV6_SUBNET_BITS if cidr.version == 6 else cidr.width
+        flags[f"node-cidr-mask-size-ipv{cidr.version}"] = min(length, longest)
+    return flags
 
 
 def scheduler_flags(files: Files) -> Flags:

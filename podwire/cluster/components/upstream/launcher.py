@@ -11,12 +11,13 @@ from podwire.emulator.host.server_programs import find_server_programs
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from podwire.cluster.components.upstream.files import Files
     from podwire.cluster.spec.plan import ClusterPlan
     from podwire.cluster.supervisor.zygote import Child
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Launcher:
@@ -43,9 +44,9 @@ class Launcher:
         """Start kube-apiserver."""
         await self._start(self._paths.apiserver, commands.apiserver_flags(self._plan, self._files))
 
-    async def start_controller_manager(self) -> None:
-        """Start kube-controller-manager."""
-        flags = commands.controller_manager_flags(self._plan, self._files)
+    async def start_controller_manager(self, nodes: Sequence[Object]) -> None:
+        """Start kube-controller-manager; ``nodes`` are the stored Nodes."""
+        flags = commands.controller_manager_flags(self._plan, self._files, nodes)
         await self._start(self._paths.controller_manager, flags)
 
     async def start_scheduler(self) -> None:

@@ -19,6 +19,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP, OPERATOR_NAMESPACE
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.counterfactuals import kubectl
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
@@ -51,7 +52,22 @@ def lack_of(evidence: Evidence, pod: SystemPodState) -> Lack | None:
         return Lack(
             "Calico's operator was removed", _apply("Apply Calico's manifest", manifest.url)
         )
-    return _deleted_manifest(evidence, pod, manifest)
+    other_range = _other_range(evidence, manifest) if pod["manifest"] else None
+    return other_range or _deleted_manifest(evidence, pod, manifest)
+
+
+def _other_range(evidence: Evidence, manifest: UpstreamManifest) -> Lack | None:
+    """Return how to install a manifest that does not work with the cluster's pod range."""
+    pod_cidr = evidence.ranges[4][0] if 4 in evidence.ranges else evidence.pod_cidr
+    if not (edits := networks.find(evidence.network).adapt_manifest(Prefix.parse_any(pod_cidr))):
+        return None
+    return Lack(
+        f"the cluster needs {evidence.network}'s manifest with the pod range {pod_cidr} instead of "
+        f"{manifest.pod_cidr}",
+        with_commands(
+            "Apply it, and set that range", [["kubectl", "apply", "-f", manifest.url], *edits]
+        ),
+    )
 
 
 def _apply(action: str, url: str) -> str:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
-from podwire.agents.flannel.node.system_pod import FILE, read_ip_masq, read_networks, system_pod
+from podwire.agents.flannel.node.system_pod import FILE, read_networks, read_switch, system_pod
 from podwire.agents.node.system_pods.edits import edits
 from podwire.agents.node_base.core.system_pod import Settings
 from podwire.emulator.kube.changes.reading import NO_JOURNAL
@@ -51,10 +51,10 @@ def test_upstreams_network_stands_only_for_the_default_range() -> None:
 
 
 def test_the_last_flag_decides_masquerading_and_otherwise_the_variable() -> None:
-    assert read_ip_masq(["flanneld"], {"FLANNELD_IP_MASQ": "1"})
-    assert not read_ip_masq(["--ip-masq", "-ip-masq=false"], {"FLANNELD_IP_MASQ": "1"})
+    assert read_switch("ip-masq", ["flanneld"], {"FLANNELD_IP_MASQ": "1"})
+    assert not read_switch("ip-masq", ["--ip-masq", "-ip-masq=false"], {"FLANNELD_IP_MASQ": "1"})
     with pytest.raises(ConfigError, match='invalid boolean value "no"'):
-        read_ip_masq(["--ip-masq=no"], {})
+        read_switch("ip-masq", ["--ip-masq=no"], {})
 
 
 def test_the_remedy_for_a_first_manifest_assumes_no_earlier_value() -> None:

@@ -49,21 +49,36 @@ def test_the_cluster_files_settings_become_flags() -> None:
     assert server["default-not-ready-toleration-seconds"] == 7
     assert server["default-unreachable-toleration-seconds"] == 7
     assert server["enable-admission-plugins"] == "NodeRestriction"
-    manager = commands.controller_manager_flags(plan, FILES)
+    manager = commands.controller_manager_flags(plan, FILES, [])
     assert manager["node-monitor-grace-period"] == "4.000s"
     assert manager["node-monitor-period"] == "0.400s"
 
 
 def test_by_default_nodes_are_checked_at_upstreams_period_and_are_restricted() -> None:
     plan = plan_of("{nodes: 1}")
-    assert commands.controller_manager_flags(plan, FILES)["node-monitor-period"] == "5.000s"
+    assert commands.controller_manager_flags(plan, FILES, [])["node-monitor-period"] == "5.000s"
     assert commands.apiserver_flags(plan, FILES)["enable-admission-plugins"] == "NodeRestriction"
+
+
+def test_the_controller_manager_allocates_subnets_unless_a_node_would_make_it_exit() -> None:
+    def flags(text: str, *cidrs: str) -> dict[str, object]:
+        nodes = [{"spec": {"podCIDRs": [*cidrs]}}]
+        return commands.allocation_flags(load_spec(text).node_ranges, nodes)
+
+    assert flags("{installNetwork: false, ipFamily: dual}", "10.244.7.0/24") == {
+        "allocate-node-cidrs": "true",
+        "cluster-cidr": "10.244.0.0/16,fd00:10:244::/56",
+        "node-cidr-mask-size-ipv4": 24,
+        "node-cidr-mask-size-ipv6": 64,
+    }
+    assert flags("{installNetwork: false}", "192.168.7.0/24") == {}
+    assert flags("{installNetwork: true}") == {}
 
 
 def test_only_the_api_server_listens_and_only_in_the_clusters_range() -> None:
     plan = plan_of("{nodes: 1}")
     assert commands.apiserver_flags(plan, FILES)["bind-address"] == "127.40.0.101"
-    assert commands.controller_manager_flags(plan, FILES)["secure-port"] == 0
+    assert commands.controller_manager_flags(plan, FILES, [])["secure-port"] == 0
     assert commands.scheduler_flags(FILES)["secure-port"] == 0
 
 

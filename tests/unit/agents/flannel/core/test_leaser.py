@@ -118,3 +118,19 @@ def test_the_view_reports_each_change_and_counts_the_leases_of_each_node() -> No
     assert (view.put(moved), counts()) == ([LeaseChange(ChangeKind.CHANGED, moved, first)], (1, 1))
     assert view.reset([moved]) == [LeaseChange(ChangeKind.REMOVED, renewed, renewed)]
     assert (view.remove(subnet(2)), view.get(subnet(2)), counts()) == ([], None, (0, 1))
+
+
+def test_an_assigned_subnet_replaces_the_nodes_lease_and_that_of_its_former_owner() -> None:
+    own, stale, other = lease(7, OWN), lease(0, FORMER), lease(1, OTHER)
+    decision = leaser(previous=subnet(7), assigned=[subnet(0)]).propose([stale, other, own])
+    assert (decision.action, decision.delete) == (Create(subnet(0)), (own, stale))
+
+
+def test_the_lease_of_an_assigned_subnet_is_reused_even_if_it_is_the_first() -> None:
+    own = lease(0, OWN)
+    assert leaser(assigned=[subnet(0)]).propose([own]).action == Reuse(own)
+
+
+def test_a_family_without_an_assigned_subnet_is_picked() -> None:
+    decision = leaser(DUAL_STACK, assigned=[subnet6(0)]).propose([])
+    assert decision.action == Create(subnet(100), subnet6(0))
