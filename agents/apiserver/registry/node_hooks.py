@@ -1,6 +1,6 @@
 """Sets a Node's ``spec.podCIDRs`` to the subnets that its pod network has given it.
 
-Upstream allocates them first, and the network obeys; so it is here if the user installs the network.
+Upstream allocates them first, as the controller ``nodeipam`` does if the user installs the network.
 A supplied network decides itself, and may move a node to other subnets, so the node reports them in
 an annotation.  That needs no additional write, and the fields stay immutable for clients.
 """
