@@ -69,6 +69,7 @@ class ControlPlaneConfig:
     controller_names: tuple[str, ...] = CONTROLLERS
     # With ``installNetwork: false``, the DaemonSet that the user creates.
     awaited_pod: SystemPod | None = None
+    installs_network: bool = True
     node_ranges: tuple[NodeRange, ...] = ()
 
 
@@ -129,7 +130,7 @@ def controllers_config(
     return ControllersConfig(
         config.controllers,
         cluster_dns=config.cluster_dns,
-        expects_network=config.awaited_pod is None,
+        expects_network=config.installs_network,
         node_ranges=config.node_ranges,
         behavior=config.controller_behavior,
         balancer_pool=config.balancer_pool,
