@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import is_deleting, parse_time
 
 if TYPE_CHECKING:
@@ -17,6 +18,8 @@ FINALIZER = "kubernetes"
 # Upstream's namespaceDeletionGracePeriod.  Manifests begin with their namespace, so "kubectl delete
 # -f" deletes it first, and fails if its objects are gone before kubectl reaches them.
 GRACE_PERIOD_S = 5.0
+# The resources and names of the objects that every namespace has.
+_DEFAULTS = (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt"))
 
 
 def waits_to_be_emptied(namespace: Object) -> bool:
@@ -28,6 +31,15 @@ def grace_left_s(namespace: Object, now: float) -> float:
     """Return how long a terminating namespace keeps its contents; 0 if the clock was set back."""
     age_s = now - parse_time(namespace["metadata"]["deletionTimestamp"])
     return GRACE_PERIOD_S - age_s if 0 <= age_s < GRACE_PERIOD_S else 0.0
+
+
+def needs_grace(plural: str, obj: Object) -> bool:
+    """Whether a client may be about to delete an object.
+
+    Unlike upstream, a namespace without such objects does not wait for its grace period.
+    """
+    is_generated = plural == "events" or (plural, name_of(obj)) in _DEFAULTS
+    return not (is_generated or is_deleting(obj) or obj["metadata"].get("ownerReferences"))
 
 
 def released(namespace: Object) -> Object:

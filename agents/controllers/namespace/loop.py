@@ -5,7 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.controllers.namespace.core import grace_left_s, released, waits_to_be_emptied
+from podwire.agents.controllers.namespace.core import (
+    grace_left_s,
+    needs_grace,
+    released,
+    waits_to_be_emptied,
+)
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -50,8 +55,9 @@ class NamespaceLoop:
         namespace = self._namespaces.lister.get("", name)
         if namespace is None or not waits_to_be_emptied(namespace):
             return None
-        if left_s := grace_left_s(namespace, self._context.now()):
-            return left_s
+        left_s = grace_left_s(namespace, self._context.now())
+        if left_s and await self._needs_grace(name):
+            return min(left_s, RECHECK_S)
         try:
             # The informer may not know yet of a new namespace with the same name.
             namespace = await self._context.client.get(NAMESPACES, "", name)
@@ -61,6 +67,20 @@ class NamespaceLoop:
             if not error.is_not_found:
                 raise
         return None
+
+    async def _needs_grace(self, namespace: str) -> bool:
+        for resource in (each for each in self._kinds.all() if each.namespaced):
+            if any(needs_grace(resource.plural, x) for x in await self._list(resource, namespace)):
+                return True
+        return False
+
+    async def _list(self, resource: Resource, namespace: str) -> list[Object]:
+        try:
+            return (await self._context.client.list(resource, namespace)).items
+        except ApiError as error:
+            if error.status in (404, 405):
+                return []
+            raise
 
     async def _terminate(self, namespace: Object) -> float | None:
         remaining = 0
@@ -75,18 +95,13 @@ class NamespaceLoop:
 
     async def _empty(self, resource: Resource, namespace: str) -> int:
         """Delete everything of a kind; returns how much is still there."""
-        try:
-            listed = await self._context.client.list(resource, namespace)
-        except ApiError as error:
-            if error.status in (404, 405):
-                return 0
-            raise
+        listed = await self._list(resource, namespace)
         gate = asyncio.Semaphore(MAX_DELETIONS)
         async with asyncio.TaskGroup() as group:
-            for obj in listed.items:
+            for obj in listed:
                 if not is_deleting(obj):
                     group.create_task(self._delete(gate, resource, obj), name="namespace.delete")
-        if not listed.items:
+        if not listed:
             return 0
         left = await self._context.client.list(resource, namespace)
         return len(left.items)

@@ -6,7 +6,12 @@ from typing import Any
 
 from podwire.agents.controllers.clusterdns import core as dns
 from podwire.agents.controllers.ingress import core as ingress
-from podwire.agents.controllers.namespace.core import grace_left_s, released, waits_to_be_emptied
+from podwire.agents.controllers.namespace.core import (
+    grace_left_s,
+    needs_grace,
+    released,
+    waits_to_be_emptied,
+)
 from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import plan_account
 from podwire.agents.controllers.serviceaccounttoken.core import (
@@ -165,3 +170,14 @@ def test_the_ingress_controller_serves_http_and_https_and_may_write_statuses() -
 def test_a_terminating_namespace_keeps_its_contents_for_five_seconds() -> None:
     namespace = {"metadata": {"deletionTimestamp": "1970-01-01T00:01:40Z"}}
     assert [grace_left_s(namespace, now) for now in (40, 100, 103, 105)] == [0, 5, 2, 0]
+
+
+def test_only_objects_that_a_manifest_can_list_delay_a_namespace() -> None:
+    def needs(plural: str, name: str, **metadata: object) -> bool:
+        return needs_grace(plural, {"metadata": {"name": name, **metadata}})
+
+    assert needs("configmaps", "default")
+    assert not needs("serviceaccounts", "default")
+    assert not needs("events", "web.1")
+    assert not needs("pods", "web", ownerReferences=[{"uid": "1"}])
+    assert not needs("pods", "web", deletionTimestamp="1970-01-01T00:01:40Z")
