@@ -182,7 +182,7 @@ async def test_a_pool_outside_the_pod_range_is_rejected_with_a_remedy(cluster: C
     await start_operator(cluster)
     await cluster.apply(installation({"cidr": "10.244.0.0/16"}))
     message = await settled(cluster, "Degraded")
-    assert "--pod-cidr 10.244.0.0/16" in message
+    assert "with the pod range 10.244.0.0/16" in message
     await until_notes(cluster, message)
 
     assert "patched" in await sh(cluster, message.partition("its range: ")[2])

@@ -71,11 +71,13 @@ async def status_on_map(cluster: Cluster) -> str:
         return next(each["state"] for each in await anext(batches) if each["kind"] == "status")
 
 
-async def assert_healthy(cluster: Cluster) -> None:
+async def assert_healthy(cluster: Cluster, unknown_range: str = "") -> None:
+    """Check that there is no finding, and at most the note on a range that kube-proxy lacks."""
     address = (await cluster.get("service/web"))["spec"]["clusterIP"]
     assert "nginx" in await sh(cluster, "client", f"curl -s {address}")
     assert await cluster.diagnose() == []
-    assert await notes(cluster) == []
+    found = [each.partition(" is outside kube-proxy's")[0] for each in await notes(cluster)]
+    assert found == ([f"The pods' range {unknown_range}"] if unknown_range else [])
 
 
 @pytest.mark.podwire(**SETTINGS)
@@ -96,7 +98,7 @@ async def test_the_cure_for_a_wrong_range(podwire_cluster: Cluster) -> None:
     address = await address_of(cluster, "w1")
     assert address.startswith("10.50.")
     assert "/28 via" in await sh(cluster, "node-0", "ip route show dev tunl0")
-    await assert_healthy(cluster)
+    await assert_healthy(cluster, unknown_range="10.50.0.0/16")
     evidence = await evidence_of(cluster)
     assert evidence.pod_cidr == "10.50.0.0/16"
     assert all(each.startswith("10.50.") for each in evidence.nodes["node-1"]["subnets"] or [""])
@@ -235,7 +237,7 @@ async def test_another_range_of_ipv6(podwire_cluster: Cluster) -> None:
     assert await reaches(cluster, "client", address)
     gateway = (await sh(cluster, "node-0", "ip -6 route show default")).split()[2]
     assert await reaches(cluster, "client", gateway)
-    await assert_healthy(cluster)
+    await assert_healthy(cluster, unknown_range="fd77::/64")
 
     await set_env(cluster, FELIX_IPV6SUPPORT="false")
     await cluster.apply(pod("late", "node-1", app="web"))
