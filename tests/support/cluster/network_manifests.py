@@ -101,8 +101,9 @@ def check_installation(podwire: Podwire, network: str) -> None:
 
 
 def replace_network(podwire: Podwire, old: str, new: str) -> None:
-    """Delete one network's DaemonSet and install the other network, as a user's script does."""
-    podwire.kubectl("delete", "-f", "-", stdin=json.dumps(MANIFESTS[old]()[-1]))
+    """Delete one network's manifest and install the other network, as a user's script does."""
+    installed = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[old]()}
+    podwire.kubectl("delete", "-f", "-", stdin=json.dumps(installed))
     objects = MANIFESTS[new]()
     manifest = {"apiVersion": "v1", "kind": "List", "items": objects}
     podwire.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
