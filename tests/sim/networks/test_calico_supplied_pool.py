@@ -95,9 +95,10 @@ async def start_workloads(cluster: Cluster) -> dict[str, str]:
     return await addresses(cluster)
 
 
-async def assert_healthy(cluster: Cluster) -> None:
+async def assert_healthy(cluster: Cluster, *, is_moved: bool = False) -> None:
     assert "nginx" in (await cluster.exec("client", "wget", "-qO-", "web")).stdout
-    assert await cluster.diagnose(notes=True) == []
+    notes = [each.cause for each in await cluster.diagnose(notes=True)]
+    assert ["outside kube-proxy's clusterCIDR" in each for each in notes] == [True] * is_moved
 
 
 @pytest.mark.parametrize(("cidr", "size"), [("10.48.0.0/16", "26"), (SUPPLIED, "24")])
@@ -113,7 +114,7 @@ async def test_running_pods_move_to_the_users_blocks(
     assert all(ipaddress.ip_address(each) in ipaddress.ip_network(cidr) for each in after.values())
     blocks = (await cluster.exec("node-0", "calicoctl", "ipam", "show", "--show-blocks")).stdout
     assert blocks.count("| Block") == blocks.count(f"/{size} ") == 2
-    await assert_healthy(cluster)
+    await assert_healthy(cluster, is_moved=cidr != SUPPLIED)
 
 
 @cluster_of()
