@@ -254,6 +254,7 @@ def _with_fixed_network(plan: ClusterPlan, credentials: Credentials) -> ControlP
         holder=holder_of(plan),
         balancer_mode=plan.spec.balancer_mode,
         topology=lambda: plan.topology,
+        node_ranges=plan.spec.node_ranges,
         awaited_pod=awaited,
         installs_network=plan.spec.installs_network,
     )

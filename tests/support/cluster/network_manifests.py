@@ -30,7 +30,7 @@ def flannel(
         "name": "kube-flannel",
         "image": "ghcr.io/flannel-io/flannel:v0.27.3",
         "command": ["/opt/bin/flanneld"],
-        "args": ["--ip-masq"],
+        "args": ["--ip-masq", "--kube-subnet-mgr"],
         "volumeMounts": [{"name": "settings", "mountPath": "/etc/kube-flannel"}],
     }
     volumes = [{"name": "settings", "configMap": {"name": "kube-flannel-cfg"}}]
@@ -84,9 +84,17 @@ def conditions(podwire: Podwire) -> list[str]:
     return podwire.kubectl("get", "nodes", "-o", path).out.split()
 
 
+def pod_cidrs(podwire: Podwire) -> list[str]:
+    """Return the ``podCIDR`` of each node that has one."""
+    return podwire.kubectl("get", "nodes", "-o", "jsonpath={.items[*].spec.podCIDR}").out.split()
+
+
 def check_installation(podwire: Podwire, network: str) -> None:
     """Install the network of a cluster with two nodes, and check that this makes it work."""
     assert conditions(podwire) == ["False", "False"]
+    base = {"flannel": "10.244", "calico": "192.168"}[network]
+    subnets = [f"{base}.0.0/24", f"{base}.1.0/24"]
+    wait_for("the nodes have podCIDRs", lambda: sorted(pod_cidrs(podwire)) == subnets)
     manifest = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[network]()}
     podwire.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
     wait_for("the nodes are ready", lambda: conditions(podwire) == ["True", "True"])
@@ -94,8 +102,9 @@ def check_installation(podwire: Podwire, network: str) -> None:
 
 
 def replace_network(podwire: Podwire, old: str, new: str) -> None:
-    """Delete one network's DaemonSet and install the other network, as a user's script does."""
-    podwire.kubectl("delete", "-f", "-", stdin=json.dumps(MANIFESTS[old]()[-1]))
+    """Delete one network's manifest and install the other network, as a user's script does."""
+    installed = {"apiVersion": "v1", "kind": "List", "items": MANIFESTS[old]()}
+    podwire.kubectl("delete", "-f", "-", stdin=json.dumps(installed))
     objects = MANIFESTS[new]()
     manifest = {"apiVersion": "v1", "kind": "List", "items": objects}
     podwire.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
