@@ -22,6 +22,8 @@ MAX_LINES_PER_S: Final = 5
 _SECOND: Final = 1.0
 # A client logs one denied request in this time.
 DENIAL_INTERVAL_S: Final = 60.0
+# A component's clients notice the replacement of etcd's data within this time of each other.
+REPLACEMENT_INTERVAL_S: Final = 60.0
 # Names of servers for ``Notices.server``.
 API_SERVER: Final = "API server"
 ETCD: Final = "etcd"
@@ -37,10 +39,19 @@ class _Burst:
     last: object = ""
 
 
+@dataclass(slots=True)
+class _Replacements:
+    """The replacements of etcd's data that a component has noticed."""
+
+    count: int = 0
+    # Until then, on the loop's clock, a report is about the last one.
+    same_until: float = -math.inf
+
+
 class Notices:
     """Limits and logs events; needs a running event loop."""
 
-    __slots__ = ("_bursts", "_unreachable_since", "lapses", "logs_routine")
+    __slots__ = ("_bursts", "_replacements", "_unreachable_since", "lapses", "logs_routine")
 
     def __init__(self, *, logs_routine: bool = True) -> None:
         """For ``logs_routine`` see ``RoleEnv.log_routine``."""
@@ -50,6 +61,7 @@ class Notices:
         self._bursts: dict[str, _Burst] = {}
         # Unreachable server -> since when, on the loop's clock, and why.
         self._unreachable_since: dict[str, tuple[float, str]] = {}
+        self._replacements = _Replacements()
 
     def log_event(
         self, log: logging.Logger, kind: str, what: object, level: int = logging.INFO
@@ -82,23 +94,32 @@ class Notices:
 
     def server(self, log: logging.Logger, name: str) -> ServerNotices:
         """Return the notices of a server: clients report there whether it answers."""
-        return ServerNotices(self._unreachable_since, self.lapses, log, name)
+        return ServerNotices(self._unreachable_since, self._replacements, self.lapses, log, name)
 
 
 class ServerNotices:
     """Logs whether a server answers its clients; see ``Notices.server``."""
 
-    __slots__ = ("_lapses", "_log", "_name", "_next_denial_at", "_unreachable_since")
+    __slots__ = (
+        "_lapses",
+        "_log",
+        "_name",
+        "_next_denial_at",
+        "_replacements",
+        "_unreachable_since",
+    )
 
     def __init__(
         self,
         unreachable_since: dict[str, tuple[float, str]],
+        replacements: _Replacements,
         lapses: Lapses,
         log: logging.Logger,
         name: str,
     ) -> None:
         self._lapses = lapses
         self._unreachable_since = unreachable_since
+        self._replacements = replacements
         self._log = log
         self._name = name
         self._next_denial_at = -math.inf
@@ -108,8 +129,26 @@ class ServerNotices:
         if self._name not in self._unreachable_since:
             now = asyncio.get_running_loop().time()
             self._unreachable_since[self._name] = now, reason
+            if self._name == ETCD:
+                self._replacements.same_until = -math.inf
             self._lapses.down("server", self._name, now, reason)
             self._log.warning("%s is not responding, retrying: %s", self._name, reason)
+
+    @property
+    def replacements(self) -> int:
+        """How often any client of this component has noticed that etcd's data was replaced."""
+        return self._replacements.count
+
+    def replaced(self, reason: str) -> None:
+        """Report that etcd has other data than a client has seen."""
+        now = asyncio.get_running_loop().time()
+        if now >= self._replacements.same_until:
+            self._replacements.count += 1
+            self._replacements.same_until = now + REPLACEMENT_INTERVAL_S
+            self._log.warning(
+                "etcd's data was replaced, as by a restored backup (%s); reading everything again",
+                reason,
+            )
 
     def denied(self, message: str) -> None:
         """Report that the client lacks a permission, so that no caller can retry it silently."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from podwire.etcd.client.client import EtcdClient
+from podwire.etcd.client.history import History, HistoryReplacedError
 from podwire.etcd.client.model import (
     Delete,
     DeleteResult,
@@ -40,6 +41,8 @@ __all__ = [
     "EtcdError",
     "Event",
     "Get",
+    "History",
+    "HistoryReplacedError",
     "KeyValue",
     "LeaseInfo",
     "LeaseStatus",

@@ -2,12 +2,14 @@
 
 One endpoint serves all calls until it fails, reports that it has no leader, or does not respond in
 time to a lease renewal or a ping (a stopped process keeps its sockets open).  New calls then use
-the next endpoint; calls in progress continue.
+the next endpoint; calls in progress continue.  A new connection is used only after the check of
+``history.py``.
 """
 
 from __future__ import annotations
 
 import asyncio
+import functools
 import ssl as ssl_module
 from typing import TYPE_CHECKING, Protocol
 
@@ -19,6 +21,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.waits import shielded
 from podwire.etcd.client.access import TokenHolder, client_tls, is_stale
+from podwire.etcd.client.history import History
 from podwire.etcd.client.transport import (
     ONE_ENDPOINT,
     SEVERAL_ENDPOINTS,
@@ -64,6 +67,8 @@ _LEADERLESS = ("etcdserver: no leader", "etcdserver: request timed out")
 BACKOFF = BackoffPolicy(0.05, 3.0, jitter=Jitter(least=0.8, spread=0.4))
 # Tokens fetched for one call; more than one is needed only while users are being changed.
 MAX_RENEWALS = 3
+# The server ends a call with this header when its cluster has no leader.
+_HAS_LEADER: Header = (b"hasleader", b"true")
 
 
 def _consume_exception(task: asyncio.Task[ClientConnection]) -> None:
@@ -94,6 +99,7 @@ class Channel:
         timeout_s: float,
         notices: ServerNotices | None = None,
         network: Network | None = None,
+        history: History | None = None,
     ) -> None:
         if not endpoints:
             raise UsageError("etcd: no endpoint given")
@@ -111,6 +117,10 @@ class Channel:
         self._draining: list[ClientConnection] = []
         self._dialing: asyncio.Task[ClientConnection] | None = None
         self._closed = False
+        self.history = history or History()
+        # The last connection whose server was compared with ``history``.
+        self._checked: ClientConnection | None = None
+        self._checking = asyncio.Lock()
 
     async def close(self) -> None:
         """Close the connection; calls in progress fail."""
@@ -193,6 +203,49 @@ class Channel:
             raise
         return connection
 
+    async def _connect_checked(self) -> ClientConnection:
+        """Return the open connection, once it is known whether it continues the history."""
+        while True:
+            connection = await self.connect()
+            if self.history.is_empty:
+                self._checked = connection
+            if connection is self._checked:
+                return connection
+            async with self._checking:
+                if connection is not self._checked and not connection.closed:
+                    await self._check_history(connection)
+                    self._checked = connection
+
+    async def _check_history(self, connection: ClientConnection) -> None:
+        try:
+            reason = await self.history.find_break(functools.partial(self._read_on, connection))
+        except EtcdError as error:
+            self.leave_if_leaderless(connection, error)
+            # The call that waits for the check has not been sent.
+            unsent = NotSentError(error.code, error.message)
+            unsent.logged = error.logged
+            raise unsent from error
+        if reason:
+            if self._notices is not None:
+                self._notices.replaced(reason)
+            self.history.replace(reason, logged=self._notices is not None)
+
+    async def _read_on(
+        self, connection: ClientConnection, request: pb.RangeRequest
+    ) -> pb.RangeResponse:
+        path, message = "/etcdserverpb.KV/Range", request.SerializeToString()
+        renewals = 0
+        while True:
+            token = await self._metadata()
+            try:
+                data = await _exchange(connection, path, (*token, _HAS_LEADER), message)
+            except EtcdError as error:
+                if renewals == MAX_RENEWALS or not self.discard_stale_token(token, error.message):
+                    raise
+                renewals += 1
+            else:
+                return pb.RangeResponse.FromString(data)
+
     def leave_if_leaderless(self, connection: ClientConnection, error: EtcdError) -> None:
         """Use another endpoint for later calls if ``error`` means that this one has no leader."""
         if error.message.startswith(_LEADERLESS):
@@ -240,11 +293,13 @@ class Channel:
         began_s = asyncio.get_running_loop().time()
         connection = self._connection
         last: EtcdError | None = None
-        if connection is not None and connection.is_free and not self._tokens.active:
+        generation = self.history.generation
+        is_usable = connection is self._checked and not self._tokens.active
+        if connection is not None and is_usable and connection.is_free:
             # The usual case, without what only others need.
             try:
-                return response.FromString(
-                    await connection.unary(path, (), message, self._timeout_s)
+                return self._parse(
+                    response, await connection.unary(path, (), message, self._timeout_s)
                 )
             except EtcdError as error:
                 last = error
@@ -252,13 +307,29 @@ class Channel:
                 if not self._retry(error, read):
                     raise
         due_s = began_s + self._timeout_s
-        data = await self._call_until(due_s, path, message, last, read=read)
-        return response.FromString(data)
+        data = await self._call_until(due_s, path, message, last, generation, read=read)
+        return self._parse(response, data)
+
+    def _parse[R: Message](self, response: type[R], data: bytes) -> R:
+        parsed = response.FromString(data)
+        if (header := getattr(parsed, "header", None)) is not None:
+            self.history.note_header(header)
+        return parsed
 
     async def _call_until(
-        self, due_s: float, path: str, message: bytes, last: EtcdError | None, *, read: bool
+        self,
+        due_s: float,
+        path: str,
+        message: bytes,
+        last: EtcdError | None,
+        generation: int,
+        *,
+        read: bool,
     ) -> bytes:
-        """Try until it is due; ``last`` is the error of a try before."""
+        """Try until it is due; ``last`` is the error of a try before.
+
+        A write is sent only to the history of ``generation``, on which its caller has based it.
+        """
         backoff = Backoff(BACKOFF, self.rng)
         metadata: tuple[Header, ...] = ()
         renewals = 0
@@ -269,8 +340,10 @@ class Channel:
                 while True:
                     connection = None
                     try:
+                        connection = await self._connect_checked()
                         metadata = await self._metadata()
-                        connection = await self.connect()
+                        if not read:
+                            self.history.require(generation)
                         return await _exchange(connection, path, metadata, message)
                     except EtcdError as error:
                         last = error
@@ -300,10 +373,10 @@ class Channel:
 
         ``leader``: the server ends the call when its cluster has no leader (hasleader).
         """
+        connection = await self._connect_checked()
         metadata = token = await self._metadata()
         if leader:
-            metadata = (*metadata, (b"hasleader", b"true"))
-        connection = await self.connect()
+            metadata = (*metadata, _HAS_LEADER)
         stream = await connection.open(path, metadata)
         stream.token = token
         return stream

@@ -3,7 +3,8 @@
 Keys and values are bytes; conditions of a transaction are written ``version(key) == 0``.  Watches
 resume by themselves and raise ``CompactedError`` if the history they need is gone.  A write that
 was cut off midway raises UNAVAILABLE and is not repeated, for it may have been applied.  The client
-dials with the running loop's ``create_connection``, so it also runs in virtual time.
+dials with the running loop's ``create_connection``, so it also runs in virtual time.  It detects
+that etcd's data was replaced; see ``history.py``.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.notices import ServerNotices
     from podwire.etcd.client.channel import Network
+    from podwire.etcd.client.history import History
 
 _KV = "/etcdserverpb.KV/"
 _LEASE = "/etcdserverpb.Lease/"
@@ -50,6 +52,7 @@ class EtcdClient:
     ``access`` names a user and TLS files (``ssl`` takes a context instead); tokens are renewed.
     ``rng`` spreads reconnects; without it the pauses are exact.  ``notices`` learns when no
     endpoint answers and when one does again.  ``network`` connects in place of the running loop.
+    ``history`` is what an earlier client has seen of the same etcd.
     All calls raise EtcdError.  See ``FencedAccess`` for writes that depend on a lock.
     """
 
@@ -63,6 +66,7 @@ class EtcdClient:
         timeout_s: float = DEFAULT_TIMEOUT_S,
         notices: ServerNotices | None = None,
         network: Network | None = None,
+        history: History | None = None,
     ) -> None:
         self._timeout_s = timeout_s
         self._fence = access.fence if isinstance(access, FencedAccess) else None
@@ -74,7 +78,9 @@ class EtcdClient:
             timeout_s=timeout_s,
             notices=notices,
             network=network,
+            history=history,
         )
+        self.history = self._channel.history
 
     async def __aenter__(self) -> EtcdClient:
         return self
@@ -120,7 +126,10 @@ class EtcdClient:
             max_mod_revision=max_mod_revision,
         )
         response = await self._channel.call(_KV + "Range", request, pb.RangeResponse, read=True)
-        return m.range_result(response)
+        result = m.range_result(response)
+        if not keys_only:
+            self.history.note_keys(result.kvs)
+        return result
 
     async def put(
         self, key: bytes, value: bytes, *, lease: int = 0, prev_kv: bool = False
@@ -169,7 +178,13 @@ class EtcdClient:
             response = await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=True)
         else:
             response = await self._write(request)
-        return m.txn_result(response)
+        result = m.txn_result(response)
+        for op, found in zip(
+            success if result.succeeded else failure, result.responses, strict=False
+        ):
+            if isinstance(op, m.Get) and isinstance(found, m.RangeResult) and not op.keys_only:
+                self.history.note_keys(found.kvs)
+        return result
 
     async def _write(self, request: pb.TxnRequest) -> pb.TxnResponse:
         fence = self._fence

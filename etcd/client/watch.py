@@ -1,8 +1,8 @@
 """Watches of etcd, at two levels of recovery.
 
 A ``Watch`` survives lost connections: it resumes at the next revision, and its user notices
-nothing.  It cannot resume if etcd has compacted that revision or rejects the watch.  Then
-``list_and_watch`` recovers, by reading all keys again and starting a new watch.
+nothing.  It cannot resume if etcd has compacted that revision, has another history, or rejects the
+watch.  Then ``list_and_watch`` recovers, by reading all keys again and starting a new watch.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ class Watch:
 
     Entering waits until the server has created the watch.  After a lost connection it resumes where
     it was: no event is missed or repeated.  Raises CompactedError when the events it needs are
-    gone, EtcdError when the server refuses the watch.
+    gone, HistoryReplacedError when etcd has other data, and EtcdError when the server
+    rejects the watch.
     """
 
     def __init__(self, channel: Channel, request: pb.WatchCreateRequest) -> None:
@@ -57,6 +58,8 @@ class Watch:
         self._backoff = Backoff(BACKOFF, channel.rng)
         # Start revision of a new stream; 0 until the server has sent its revision.
         self._next_revision = request.start_revision
+        # The history that this revision belongs to.
+        self._generation = channel.history.generation
         # The token headers of the newest stream.
         self._token: tuple[Header, ...] = ()
         # Whether a new token was fetched after a refusal, and no watch has been created since.
@@ -118,6 +121,8 @@ class Watch:
             try:
                 self._stream = await self._channel.open("/etcdserverpb.Watch/Watch", leader=True)
                 self._token = self._stream.token
+                if self._next_revision:
+                    self._channel.history.require(self._generation)
                 request = pb.WatchCreateRequest()
                 request.CopyFrom(self._request)
                 request.start_revision = self._next_revision
@@ -139,6 +144,8 @@ class Watch:
     def _on_created(self, response: pb.WatchResponse) -> None:
         if response.canceled:
             self._canceled(response)
+        self._generation = self._channel.history.generation
+        self._channel.history.note_header(response.header)
         if not self.revision:
             self.revision = response.header.revision
         if not self._next_revision:
@@ -158,7 +165,9 @@ class Watch:
         if response.created:
             return None
         events = tuple([event_from(event) for event in response.events])
+        self._channel.history.note_header(response.header)
         if events:
+            self._channel.history.note_events(events)
             revision = events[-1].kv.mod_revision
         else:
             # Progress: everything up to the header's revision has been delivered.

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from podwire.etcd.client import Code, EtcdError
+from podwire.etcd.client import Code, EtcdError, History
 from podwire.etcd.client.watch import Watch
 from podwire.etcd.core.pb import kv_pb2
 from podwire.etcd.core.pb import rpc_pb2 as pb
@@ -56,6 +56,7 @@ class Channel:
 
     def __init__(self, *streams: Stream) -> None:
         self.rng = random.Random(1)
+        self.history = History()
         self._streams = list(streams)
         self.errors: list[tuple[object, str]] = []
 
