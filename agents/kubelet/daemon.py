@@ -192,6 +192,7 @@ class Kubelet:
         try:
             async with asyncio.TaskGroup() as group:
                 self._pods.add_handler(self._pod_changed)
+                self._pods.on_new_history = self._forget_versions
                 group.create_task(self.server.run(), name="kubelet.server")
                 group.create_task(self._recorder.run(), name="kubelet.events")
                 group.create_task(self._services.run(), name="kubelet.services")
@@ -219,6 +220,10 @@ class Kubelet:
         obj = new or old
         assert obj is not None
         self._changed.put_nowait(key_of(obj))
+
+    def _forget_versions(self) -> None:
+        for worker in self.workers.values():
+            worker.forget_version()
 
     async def _dispatch(self, group: asyncio.TaskGroup) -> None:
         """Pass each pod's newest object to its worker, which is created for a new pod."""

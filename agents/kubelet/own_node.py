@@ -23,8 +23,9 @@ from podwire.agents.kubelet.core.node import (
 from podwire.agents.kubelet.core.texts import STARTING
 from podwire.agents.kubelet.sandbox import complaint_of
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
-from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.ticks import next_tick, until_tick
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.heartbeats import KubeletClient
 from podwire.emulator.kube.client.informer import Informer
@@ -80,12 +81,13 @@ class OwnNode:
             client, NODES, field_selector=f"metadata.name={config.node_name}", log=role.log
         )
         self._nodes.add_handler(self._node_changed)
+        self._nodes.on_new_history = self._register_in_new_history
         self._node: Mapping[str, Any] | None = None
         self.reported_ready = asyncio.Event()
         self._resync_requested = asyncio.Event()
         # A new node has none: most kubelets start there.
         self._has_lease = False
-        self._has_restarted = False
+        self._has_restarted = asyncio.Event()
         # The status of the Node's condition Ready that was reported last in the terminal.
         self._readiness = ""
         self._boot_id = str(uuid.UUID(int=role.rng.getrandbits(128), version=4))
@@ -105,8 +107,13 @@ class OwnNode:
 
     def register_again(self) -> None:
         """Register as a restarted kubelet does, even if the Node was deleted."""
-        self._has_restarted = True
+        self._has_restarted.set()
         self.resync()
+
+    def _register_in_new_history(self) -> None:
+        """Register again: etcd's new data may lack the Node, or have that of an earlier run."""
+        self._role.server(ETCD).replaced("the API server's resource versions show it")
+        self.register_again()
 
     def resync(self) -> None:
         """Handle a change that may affect the Node's annotations."""
@@ -202,8 +209,8 @@ class OwnNode:
         due_at = 0.0
         while True:
             await self._role.gate.until_open()
-            if self._has_restarted:
-                self._has_restarted = False
+            if self._has_restarted.is_set():
+                self._has_restarted.clear()
                 await self._register()
             self._resync_requested.clear()
             not_ready, now = complaint_of(self._plugin, self._config), self._role.clock.monotonic()
@@ -219,7 +226,9 @@ class OwnNode:
                     self._role.log.log(level_of(error), "cannot update node status: %s", error)
                     # A deleted Node is registered again only when its kubelet restarts.
                     gone = isinstance(error, ApiError) and error.is_not_found
-                    await asyncio.sleep(STATUS_RETRY_S if gone else API_RETRY_S)
+                    await wait_for_event(
+                        self._has_restarted, STATUS_RETRY_S if gone else API_RETRY_S
+                    )
                     continue
                 if not_ready is None and reported is not None:
                     text = f"Node {self._config.node_name} status is now: NodeReady"

@@ -112,6 +112,10 @@ class StatusSender:
             self._record.condition_times.clear()
             self.due.set()
 
+    def forget_version(self) -> None:
+        """Take the next object for newer than the last write, because etcd's data was replaced."""
+        self._stored_version = 0
+
     def build(self) -> dict[str, Any]:
         """The current status."""
         now = self._node.role.clock.time()

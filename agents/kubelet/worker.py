@@ -212,6 +212,10 @@ class PodWorker:
         self._wake.set()
         self._stopper.resync()
 
+    def forget_version(self) -> None:
+        """See ``StatusSender.forget_version``."""
+        self._status.forget_version()
+
     def renew_sandbox(self, sandbox_id: str, max_grace_s: float = math.inf) -> None:
         """Replace this sandbox, whose network is gone, and restart the containers in it."""
         self._lost_sandbox_id = sandbox_id

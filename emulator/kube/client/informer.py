@@ -61,6 +61,8 @@ class Informer:
         self._store = Store()
         self.lister: Lister = self._store
         """The local copy."""
+        self.on_new_history: Callable[[], None] = lambda: None
+        """Called before the handlers get the first list after etcd's data was replaced."""
         self._handlers: list[Handler] = []
         self._transform = transform
         self._log = log or logging.getLogger("podwire.kubeclient")
@@ -109,12 +111,14 @@ class Informer:
                 self._change(batch)
 
     def _replace(self, batch: Replace) -> None:
+        if batch.is_new_history:
+            self.on_new_history()
         listed = {key_of(obj): obj for obj in batch.items}
         for key in self._store.all_keys():
             if key not in listed:
                 self._remove(key)
         for obj in listed.values():
-            self._put(obj)
+            self._put(obj, trusts_version=not batch.is_new_history)
 
     def _change(self, batch: Changes) -> None:
         for kind, obj in batch.events:
@@ -123,12 +127,12 @@ class Informer:
             else:
                 self._put(obj)
 
-    def _put(self, obj: Object) -> None:
+    def _put(self, obj: Object, *, trusts_version: bool = True) -> None:
         key, meta = key_of(obj), obj["metadata"]
         known = self._store.get_by_key(key)
         if known is not None:
             former, version = known["metadata"], meta.get("resourceVersion")
-            if version and former.get("resourceVersion") == version:
+            if trusts_version and version and former.get("resourceVersion") == version:
                 return
             if former.get("uid") != meta.get("uid"):
                 # It was deleted and created again in between.

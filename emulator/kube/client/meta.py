@@ -17,12 +17,26 @@ if TYPE_CHECKING:
 
 # A Service's annotation, which applies if ``loadBalancerSourceRanges`` is empty.
 SOURCE_RANGES: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
+# Each replacement of etcd's data adds this to all resource versions.  No etcd reaches such a
+# revision, and the last digits of a version still show it.
+VERSIONS_PER_EPOCH: Final = 10**12
 
 
 def uid_of(obj: Mapping[str, Any]) -> str:
     """``metadata.uid``."""
     uid: str = obj["metadata"].get("uid", "")
     return uid
+
+
+def is_other_history(earlier: str, later: str) -> bool:
+    """Return whether etcd's data was replaced between two resource versions of lists.
+
+    The later one is in a new epoch if the API server has noticed that, and may be lower otherwise.
+    """
+    if not (earlier.isdecimal() and later.isdecimal()):
+        return False
+    first, second = int(earlier), int(later)
+    return second < first or second // VERSIONS_PER_EPOCH != first // VERSIONS_PER_EPOCH
 
 
 def resource_version(obj: Mapping[str, Any] | None) -> int:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import is_other_history
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -36,6 +37,8 @@ class Replace(NamedTuple):
     """The whole collection, from a list."""
 
     items: list[Object]
+    # Whether etcd's data was replaced since the last list, so that earlier versions are void.
+    is_new_history: bool = False
 
 
 class Changes(NamedTuple):
@@ -71,13 +74,23 @@ class Reflector:
         self.relists = 0
         """Lists made so far, the first included."""
         self._failing = False
+        # The client's count at the last list.
+        self._replacements = 0
+
+    @property
+    def _is_outdated(self) -> bool:
+        """Whether the component has noticed a replacement of etcd's data since the last list.
+
+        An API server that has started after it cannot know, and may accept an earlier version.
+        """
+        return self._replacements != self._client.replacements
 
     async def run(self) -> None:
         """Never returns; failures to reach the server are logged and tried again."""
         listed = False
         while True:
             try:
-                if not listed:
+                if not listed or self._is_outdated:
                     await self._list()
                     listed = True
                 if await self._watch():
@@ -102,6 +115,7 @@ class Reflector:
         )
 
     async def _list(self) -> None:
+        replacements, is_outdated = self._client.replacements, self._is_outdated
         listed = await self._client.list(
             self._resource,
             self._namespace,
@@ -109,8 +123,12 @@ class Reflector:
             field_selector=self._field_selector,
         )
         self.relists += 1
+        is_new_history = self.relists > 1 and (
+            is_outdated or is_other_history(self.resource_version, listed.resource_version)
+        )
+        self._replacements = replacements
         self.resource_version = listed.resource_version
-        await self.queue.put(Replace(listed.items))
+        await self.queue.put(Replace(listed.items, is_new_history))
 
     async def _watch(self) -> bool:
         """Watch until the stream ends; returns False if that counts as a failure."""
@@ -130,6 +148,8 @@ class Reflector:
                 self._failing = False
                 self._log.info("watch of %s recovered", self._resource.qualified)
             async for batch in batches:
+                if self._is_outdated:
+                    return True
                 seen = True
                 changes = [event for event in batch if event.type != "BOOKMARK"]
                 if changes:

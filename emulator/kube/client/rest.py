@@ -134,6 +134,11 @@ class RestClient:
         # Receives the path and the text of each warning that the server has about a write.
         self.on_warning: Callable[[str, str], None] | None = None
 
+    @property
+    def replacements(self) -> int:
+        """See ``ServerNotices.replacements``; 0 without notices."""
+        return 0 if self._notices is None else self._notices.replacements
+
     async def __aenter__(self) -> RestClient:
         return self
 

@@ -17,6 +17,7 @@ from podwire.agents.kubelet.config import KubeletConfig
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import API_SERVER, ETCD, Notices
 from podwire.emulator.kube.client import (
     ApiError,
     ApiUnreachableError,
@@ -169,6 +170,26 @@ async def test_a_cut_watch_resumes_where_it_was_without_listing(
         resumed = f"resourceVersion={newest}&"
         await until(lambda: any("watch=" in path and resumed in path for _, path in api.requests))
         task.cancel()
+
+
+async def test_an_informer_lists_again_when_its_component_notices_other_data(api: FakeApi) -> None:
+    api.put(PODS, pod("a", namespace="default"))
+    notices, log, seen = Notices(), logging.getLogger("node"), list[str]()
+    async with (
+        RestClient(api.config, notices=notices.server(log, API_SERVER)) as client,
+        asyncio.TaskGroup() as group,
+    ):
+        informer = Informer(client, PODS, backoff=QUICK)
+        informer.on_new_history = lambda: seen.append("new history")
+        informer.add_handler(lambda event, old, new: seen.append(event))
+        task = group.create_task(informer.run())
+        await informer.synced.wait()
+        notices.server(log, ETCD).replaced("a test")
+        api.put(PODS, pod("b", namespace="default"))
+        await until(lambda: len(informer.lister) == 2)
+        task.cancel()
+    # An equal version does not mean an equal object any more.
+    assert seen == ["ADDED", "new history", "MODIFIED", "ADDED"]
 
 
 async def test_a_watch_resumes_from_a_bookmark(api: FakeApi, client: RestClient) -> None:
