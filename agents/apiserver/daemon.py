@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.apiserver.inside import InsideAccess
+    from podwire.agents.apiserver.storage.epoch import Epoch
     from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.host.role import RoleEnv
 
@@ -37,6 +38,7 @@ KEEP_ALIVE_S = 300.0
 async def run_apiserver(
     config: ApiServerConfig,
     env: RoleEnv,
+    epoch: Epoch,
     listener: socket.socket | None = None,
     inside: InsideAccess | None = None,
     local: socket.socket | None = None,
@@ -45,6 +47,8 @@ async def run_apiserver(
 
     ``listener`` is the socket to serve, if it listens already.  Clients in the same process come
     from ``inside``, and those of this user may use ``local``, where there is no TLS.
+
+    Raises HistoryReplacedError when etcd has other data.  Run it again with the same ``epoch``.
     """
     from podwire.agents.apiserver.storage.compaction import keep_compacting
     from podwire.agents.apiserver.storage.etcd_store import EtcdStore
@@ -57,11 +61,14 @@ async def run_apiserver(
             rng=env.rng,
             notices=env.server(ETCD),
             network=OwnServers(env.guard) if config.etcd_is_ours else None,
+            history=epoch.history,
         ) as client,
+        epoch.history.unbroken(),
         asyncio.TaskGroup() as group,
     ):
         compacting = group.create_task(keep_compacting(client, env.log), name="apiserver.compact")
-        await serve(config, env, EtcdStore(client, env.clock.monotonic), listener, inside, local)
+        store = EtcdStore(client, env.clock.monotonic, epoch)
+        await serve(config, env, store, listener, inside, local)
         compacting.cancel()
 
 

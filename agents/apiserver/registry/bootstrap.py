@@ -154,7 +154,8 @@ async def _write(objects: Objects, wanted: _Wanted) -> None:
     name = obj["metadata"]["name"]
     if objects.peek(resource, namespace, name) is None:
         try:
-            await objects.create(resource, obj, namespace)
+            # The object may be the configuration's, and ``create`` modifies it.
+            await objects.create(resource, copy_json(obj), namespace)
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise

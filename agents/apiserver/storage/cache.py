@@ -37,7 +37,7 @@ from podwire.emulator.kube.apimachinery.status import (
     too_large_revision,
     unavailable,
 )
-from podwire.etcd.client import list_and_watch, prefix_end
+from podwire.etcd.client import HistoryReplacedError, list_and_watch, prefix_end
 
 if TYPE_CHECKING:
     import logging
@@ -211,12 +211,15 @@ class Cache:
             self._load,
             self._follow,
             retry=BackoffPolicy(RETRY_S, RETRY_S),
-            on_error=self._log_failure,
+            on_error=self._note_failure,
             # The store reports an unreachable etcd as a StatusError.
             retried=(PodwireError, OSError),
         )
 
-    def _log_failure(self, error: Exception) -> None:
+    def _note_failure(self, error: Exception) -> None:
+        if isinstance(error, HistoryReplacedError):
+            # Both revisions are void, and reads wait for the next load.
+            self.revision, self._written = 0, 1
         self._log.log(level_of(error), "etcd watch failed: %s; relisting", error)
 
     async def _load(self) -> int:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.storage.epoch import KEY as EPOCH_KEY
+from podwire.agents.apiserver.storage.epoch import Epoch
 from podwire.agents.apiserver.storage.store import Stored, StoreEvent, Written
 from podwire.emulator.kube.apimachinery.status import unavailable
 from podwire.etcd.client import (
@@ -19,16 +21,22 @@ from podwire.etcd.client import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
-    from podwire.etcd.client import EtcdClient, TxnResult, Watch
+    from podwire.etcd.client import EtcdClient, KeyValue, TxnResult, Watch
 
 # One lease serves all keys of the same lifetime written within this time (upstream's leaseManager).
 LEASE_REUSE_S = 60
 
 
 class EtcdStore:
-    """``Store`` over etcd.  Raises StatusError 503 when etcd does not answer."""
+    """``Store`` over etcd.  Raises StatusError 503 when etcd does not answer.
 
-    def __init__(self, client: EtcdClient, monotonic: Callable[[], float]) -> None:
+    Its revisions are the resource versions of ``epoch``, not etcd's revisions.
+    """
+
+    def __init__(
+        self, client: EtcdClient, monotonic: Callable[[], float], epoch: Epoch | None = None
+    ) -> None:
+        self._epoch = epoch or Epoch()
         self._client = client
         self._monotonic = monotonic
         self._leases: dict[int, tuple[int, float]] = {}
@@ -37,7 +45,22 @@ class EtcdStore:
         """See Store."""
         with _speaking:
             result = await self._client.get(prefix, prefix=True)
-        return [Stored(kv.key, kv.value, kv.mod_revision) for kv in result.kvs], result.revision
+            if EPOCH_KEY.startswith(prefix):
+                await self._reconcile_epoch(result.kvs)
+        return [self._stored(kv) for kv in result.kvs], self._epoch.version(result.revision)
+
+    async def _reconcile_epoch(self, kvs: Sequence[KeyValue]) -> None:
+        if self._epoch.adopt(next((kv.value for kv in kvs if kv.key == EPOCH_KEY), b"")):
+            return
+        try:
+            await self._client.put(EPOCH_KEY, str(self._epoch.number).encode())
+        except EtcdError as error:
+            # A full etcd still allows reads and deletions, with which users make room.
+            if error.code is not Code.RESOURCE_EXHAUSTED:
+                raise
+
+    def _stored(self, kv: KeyValue) -> Stored:
+        return Stored(kv.key, kv.value, self._epoch.version(kv.mod_revision))
 
     async def create(self, key: bytes, value: bytes, ttl_s: int = 0) -> Written:
         """See Store."""
@@ -47,40 +70,54 @@ class EtcdStore:
         """See Store."""
         with _speaking:
             result = await self._client.put_new(items, lease=await self._lease(ttl_s))
-        return Written(result.revision, None, result.done)
+        return Written(self._epoch.version(result.revision), None, result.done)
 
     async def replace(self, key: bytes, value: bytes, revision: int, ttl_s: int = 0) -> Written:
         """See Store."""
         with _speaking:
             lease = await self._lease(ttl_s) if ttl_s else 0
-            result = await self._client.put_at(key, value, revision, lease=lease)
-        found = result.current
-        current = None if found is None else Stored(found.key, found.value, found.mod_revision)
-        return Written(result.revision, current, result.done)
+            result = await self._client.put_at(
+                key, value, self._epoch.revision(revision), lease=lease
+            )
+        current = None if result.current is None else self._stored(result.current)
+        return Written(self._epoch.version(result.revision), current, result.done)
 
     async def replace_all(self, items: Sequence[Stored]) -> Written:
         """See Store."""
         with _speaking:
-            result = await self._client.put_all_at(items)
-        return Written(result.revision, None, result.done)
+            result = await self._client.put_all_at(
+                (key, value, self._epoch.revision(revision)) for key, value, revision in items
+            )
+        return Written(self._epoch.version(result.revision), None, result.done)
 
     async def remove(self, key: bytes, revision: int) -> Written:
         """See Store."""
         with _speaking:
             result = await self._client.txn(
-                compare=[mod_revision(key) == revision], success=[Delete(key)], failure=[Get(key)]
+                compare=[mod_revision(key) == self._epoch.revision(revision)],
+                success=[Delete(key)],
+                failure=[Get(key)],
             )
-        return _written(result)
+        return self._written(result)
+
+    def _written(self, result: TxnResult) -> Written:
+        version = self._epoch.version(result.revision)
+        if result.succeeded:
+            return Written(version, None, True)
+        found = result.responses[0]
+        assert isinstance(found, RangeResult)
+        return Written(version, self._stored(found.kvs[0]) if found.kvs else None, False)
 
     @contextlib.asynccontextmanager
     async def watch(
         self, first: bytes, end: bytes, start_revision: int
     ) -> AsyncIterator[AsyncIterator[tuple[list[StoreEvent], int]]]:
         """See Store."""
+        start = self._epoch.revision(start_revision)
         async with self._client.watch(
-            first, range_end=end, start_revision=start_revision, progress_notify=True
+            first, range_end=end, start_revision=start, progress_notify=True
         ) as watch:
-            yield _changes(watch)
+            yield _changes(watch, self._epoch)
 
     async def _lease(self, ttl_s: int) -> int:
         if not ttl_s:
@@ -93,29 +130,17 @@ class EtcdStore:
         return known[0]
 
 
-async def _changes(watch: Watch) -> AsyncIterator[tuple[list[StoreEvent], int]]:
+async def _changes(watch: Watch, epoch: Epoch) -> AsyncIterator[tuple[list[StoreEvent], int]]:
     async for batch in watch:
         changes = [
             StoreEvent(
                 event.kv.key,
                 event.kv.value if event.kind == "PUT" else None,
-                event.kv.mod_revision,
+                epoch.version(event.kv.mod_revision),
             )
             for event in batch.events
         ]
-        yield changes, batch.revision
-
-
-def _written(result: TxnResult) -> Written:
-    if result.succeeded:
-        return Written(result.revision, None, True)
-    found = result.responses[0]
-    assert isinstance(found, RangeResult)
-    current = None
-    if found.kvs:
-        kv = found.kvs[0]
-        current = Stored(kv.key, kv.value, kv.mod_revision)
-    return Written(result.revision, current, False)
+        yield changes, epoch.version(batch.revision)
 
 
 class _Speaking:

@@ -6,14 +6,17 @@ The scheduler and the controllers call the API server in-process; all other clie
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import functools
+import socket
 from dataclasses import field
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.daemon import run_apiserver
 from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.apiserver.journal.core.actors import CONTROL_PLANE_AGENT
+from podwire.agents.apiserver.storage.epoch import Epoch
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.controllers.table import CONTROLLERS
 from podwire.agents.pod_network import ControlPlane
@@ -22,10 +25,11 @@ from podwire.cluster.components.fenced_access import fenced_access
 from podwire.cluster.spec.addons import DEFAULT_ADDONS, Addons
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.values import value_class
+from podwire.etcd.client import HistoryReplacedError
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Awaitable, Callable
+    from contextlib import AbstractContextManager
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node_base.core.system_pod import SystemPod
@@ -68,6 +72,7 @@ class ControlPlaneConfig:
     controller_names: tuple[str, ...] = CONTROLLERS
     # With ``installNetwork: false``, the DaemonSet that the user creates.
     awaited_pod: SystemPod | None = None
+    epoch: Epoch = field(default_factory=Epoch)
 
 
 async def run_controlplane(
@@ -82,7 +87,33 @@ async def run_controlplane(
     ``listener`` is a listening socket for the API server; it opens its own without one.  At
     ``local`` it serves without TLS, and through ``inside`` to the caller's process.  It first waits
     for the lock in etcd, and raises a group with LockLostError if another control plane takes over.
+
+    When etcd's data is replaced, all parts start again, because caches, allocators, controllers and
+    the first objects depend on that data.
     """
+    while True:
+        # The API server closes its sockets; connections wait at the originals meanwhile.
+        with _duplicate(listener) as port, _duplicate(local) as path:
+            try:
+                await _run_with_lock(config, env, port, path, inside)
+            except* HistoryReplacedError:
+                env.log.info("restarting the API server, the scheduler and the controllers")
+            else:
+                return
+
+
+def _duplicate(sock: socket.socket | None) -> AbstractContextManager[socket.socket | None]:
+    """Duplicate a real socket; a simulated etcd's data is never replaced."""
+    return sock.dup() if isinstance(sock, socket.socket) else contextlib.nullcontext(sock)
+
+
+async def _run_with_lock(
+    config: ControlPlaneConfig,
+    env: RoleEnv,
+    listener: socket.socket | None,
+    local: socket.socket | None,
+    inside: InsideAccess | None,
+) -> None:
     api = config.apiserver
     async with fenced_access(
         api.etcd_endpoints,
@@ -189,7 +220,9 @@ async def _run(
     )
     async with asyncio.TaskGroup() as group:
         group.create_task(run_network(config, plane, daemon_env), name="controlplane.network")
-        group.create_task(run_apiserver(api, api_env, listener, inside, local), name="apiserver")
+        group.create_task(
+            run_apiserver(api, api_env, config.epoch, listener, inside, local), name="apiserver"
+        )
         await serving.wait()
         if config.system_pods:
             from podwire.cluster.components.system_pods import install
