@@ -21,7 +21,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.net.addr import parse_address, parse_ip, parse_mac
-from podwire.etcd.client import Code, EtcdError, list_and_watch
+from podwire.etcd.client import Code, EtcdError, HistoryReplacedError, list_and_watch
 
 if TYPE_CHECKING:
     import logging
@@ -179,9 +179,12 @@ class UnderlayMap:
 
     async def run(self) -> None:
         """Publish and watch until cancelled; retry while etcd is unreachable."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._publish(), name="underlay.publish")
-            group.create_task(self._follow(), name="underlay.follow")
+        while True:
+            # Other data lacks this node's entry or its lease.
+            with contextlib.suppress(HistoryReplacedError):
+                async with self._client.history.unbroken(), asyncio.TaskGroup() as group:
+                    group.create_task(self._publish(), name="underlay.publish")
+                    group.create_task(self._follow(), name="underlay.follow")
 
     async def _publish(self) -> None:
         key = PREFIX + self._own.ip.encode()

@@ -4,6 +4,7 @@ A node that reboots, starts separately or is added also repeats it once its Kube
 The user may have deleted that object while the node was stopped, or the node may not reach the API
 server.  Until the kubelet registers, kube-controllers can delete the Calico Node and the blocks
 that the startup has taken over.  Upstream cannot start that early, because calico-node is a pod.
+The same applies after etcd's data was replaced.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from podwire.agents.kubelet.core.node import node_labels
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NODES
@@ -44,6 +46,8 @@ if TYPE_CHECKING:
 POLL_S: Final = 0.5
 # Between attempts of the startup while etcd fails.
 RETRY_S: Final = 0.2
+# After etcd's data was replaced, the control plane and the kubelet have recovered within a minute.
+RECOVERY_POLLS: Final = 120
 
 
 class NodeAddress(NamedTuple):
@@ -93,6 +97,8 @@ class Registration:
         # The IP versions whose pools the user's own calico-node describes; None before it runs.
         self.own_versions: Collection[int] | None = None
         self._has_own_pools = False
+        # Whether the datastore may lack what ``boot`` has written.
+        self._is_replaced = False
         # In whole seconds, like the timestamps of objects.
         self._booted_at = int(machine.env.clock.time())
 
@@ -101,12 +107,15 @@ class Registration:
 
         async def attempt() -> None:
             await self._register(is_added=self._config.joins_later and not self._is_reboot)
-            if limit := self._settings.max_blocks:
-                await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
+            await self._limit_blocks()
             await tunnels.reconcile()
             await self._ensure_bgp_configuration()
 
         await self._retry(attempt)
+
+    async def _limit_blocks(self) -> None:
+        if limit := self._settings.max_blocks:
+            await self._ipam.set_config(IpamConfig(True, max_blocks_per_host=limit))
 
     def is_moving(self) -> bool:
         """Whether the node's pods may still have addresses of a supplied pool that gives way."""
@@ -123,6 +132,27 @@ class Registration:
             self.repeat()
         elif self._is_reboot and await self._until_created(client) >= self._booted_at:
             self.repeat()
+
+    async def repeat_after_replacements(
+        self, client: RestClient, is_unregistered: Callable[[], bool]
+    ) -> None:
+        """Register again whenever etcd's data has been replaced, until cancelled."""
+        replaced, history = asyncio.Event(), self._machine.etcd.history
+        history.on_replaced.append(replaced.set)
+        try:
+            while True:
+                await replaced.wait()
+                replaced.clear()
+                self._is_replaced = True
+                self.repeat()
+                for _ in range(RECOVERY_POLLS):
+                    if await wait_for_event(replaced, POLL_S):
+                        break
+                    if is_unregistered():
+                        await self._until_created(client)
+                        self.repeat()
+        finally:
+            history.on_replaced.remove(replaced.set)
 
     async def _until_created(self, client: RestClient) -> float:
         """Wait for the Kubernetes Node, and return the time of its creation."""
@@ -142,6 +172,10 @@ class Registration:
             if self.own_versions and self.is_moving():
                 await self._move_to_own_pools(self.own_versions)
             await self._register()
+            if self._is_replaced:
+                await self._limit_blocks()
+                await self._ensure_bgp_configuration()
+                self._is_replaced = False
             # Deleting a Node deletes its endpoints, and frees their addresses for other pods.
             if lost := await self._without_endpoint(cni.connected()):
                 machine.renew_pods(lost)

@@ -108,13 +108,9 @@ class Mirror:
         queries = [Query(prefix, prefix=True) for prefix in prefixes]
         snapshot = await self._datastore.read(*queries)
         now = {kvp.key: kvp for found in snapshot.results for kvp in found}
-        changed = [
-            key
-            for key in dict.fromkeys((*self.items, *now))
-            if key not in now
-            or key not in self.items
-            or now[key].revision != self.items[key].revision
-        ]
+        # Values count too: after etcd's data was replaced, a revision can have another one.
+        keys = dict.fromkeys((*self.items, *now))
+        changed = [key for key in keys if now.get(key) != self.items.get(key)]
         self.items = now
         self.revision = snapshot.revision
         if changed or not self.synced.is_set():

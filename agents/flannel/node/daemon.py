@@ -44,7 +44,13 @@ from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.values import value_class
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
-from podwire.etcd.client import CompactedError, EtcdClient, EtcdError, list_and_watch
+from podwire.etcd.client import (
+    CompactedError,
+    EtcdClient,
+    EtcdError,
+    HistoryReplacedError,
+    list_and_watch,
+)
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
@@ -157,7 +163,10 @@ async def run_flannel(config: FlannelConfig, env: RoleEnv, kernel: NodeKernel) -
         agent = _Flanneld(config, env, kernel, client)
         while True:
             try:
-                await agent.run()
+                async with client.history.unbroken():
+                    await agent.run()
+            except HistoryReplacedError:
+                env.log.info("Acquiring the lease again")
             except LeaseRevokedError as error:
                 if config.behavior.exits_when_revoked:
                     env.log.error("Lease has been revoked. Shutting down daemon.")
