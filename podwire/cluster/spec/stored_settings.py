@@ -15,8 +15,11 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.node_spec import NodeSpec
 
 NETWORK: Final = "network.type"
+# Its value in a cluster that runs the network of the user's manifest.
+ANY_NETWORK: Final = "any"
 IP_FAMILY: Final = "ipFamily"
 _SERVICES: Final = "the Services keep their addresses"
+_NAMES: Final = "the Nodes keep their names"
 _SUPPLIED: Final = "it selects the objects that a cluster starts with"
 _PLANNED: Final = "'podwire up' keeps a cluster's machines as it has planned them"
 
@@ -48,28 +51,31 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
             f"IPv{spec.families[0]}", primary if is_dual else _SERVICES, leads=True
         ),
         f"{IP_FAMILY}(second)": Setting(is_dual or None, _SERVICES, leads=True),
-        NETWORK: Setting(spec.network.name, ""),
+        NETWORK: Setting(ANY_NETWORK if spec.installable else spec.network.name, ""),
         **_routed_settings(spec),
         "era": Setting(spec.era.name, _SUPPLIED, leads=True),
         "installNetwork": Setting(spec.installs_network, _SUPPLIED, leads=True),
         "systemPods": Setting(spec.system_pods, _SUPPLIED),
+        "dns": Setting(spec.dns or None, "cluster DNS is installed; remove it with kubectl"),
         "addons.ingress": Setting(spec.addons.ingress, _SUPPLIED),
         "addons.storageClass": Setting(spec.addons.storage_class, _SUPPLIED),
-        "nodeNames": Setting(spec.node_names, "the Nodes keep their names"),
+        "nodeNames": Setting(spec.node_names, _NAMES),
         "timings.evictAfter": Setting(
             spec.timings.evict_after_s, "the pods keep it in their tolerations"
         ),
     }
     for cidr in spec.service_cidrs:
         settings[f"serviceCIDR(IPv{cidr.version})"] = Setting(str(cidr), _SERVICES)
-    network = spec.network
-    for cidr in network.pod_cidrs:
-        path = pod_range_path(network.name, cidr.version)
-        settings[path] = Setting(str(cidr), network.stored_state)
-    for field, value in network.stored_fields().items():
-        settings[f"network.{field}({network.name})"] = Setting(value, network.stored_state)
+    for network in spec.possible_networks:
+        for cidr in network.pod_cidrs:
+            path = pod_range_path(network.name, cidr.version)
+            settings[path] = Setting(str(cidr), network.stored_state)
+        for field, value in network.stored_fields().items():
+            settings[f"network.{field}({network.name})"] = Setting(value, network.stored_state)
     for node in spec.nodes:
         settings |= _node_settings(node)
+        if spec.node_names == "address":
+            settings[f"nodes[{node.name}].ip"] = Setting(spec.node_name(node), _NAMES)
     return settings
 
 
