@@ -371,7 +371,7 @@ def test_a_cluster_of_an_earlier_version_uses_the_images_of_the_user(
 @pytest.mark.parametrize(
     ("stored", "wanted", "notice"),
     [
-        (LOCAL_IMAGES + UNMARKED, UNMARKED + "dns: false\n", "no longer lists"),
+        (LOCAL_IMAGES + UNMARKED, UNMARKED + "rbac: false\n", "no longer lists"),
         (marker("a") + UNMARKED, UNMARKED, "no longer lists"),
         (marker("a") + UNMARKED, marker("a") + UNMARKED, None),
         (UNMARKED, UNMARKED, None),
