@@ -90,7 +90,7 @@ RUN python3 -m compileall -q -x '/(site-packages|tests?|idlelib|lib2to3|tkinter|
       "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
  && install -d -o 65534 -g 65534 -m 700 /var/lib/podwire /var/lib/etcd \
  && install -d -o 65534 -g 65534 /reports \
- && echo '/opt/podwire/venv/bin/python -P -m podwire.node_tools greet' >>/etc/bash.bashrc
+ && echo '. /opt/podwire/venv/podwire-node-tools.bashrc' >>/etc/bash.bashrc
 ENV PATH=/opt/podwire/venv/bin:$PATH \
     PODWIRE_HOME=/var/lib/podwire \
     PODWIRE_HEALTH=/dev/shm/podwire-health \
@@ -101,7 +101,7 @@ USER 65534:65534
 FROM unprivileged AS runtime
 COPY --from=build /opt/podwire/venv /opt/podwire/venv
 COPY --from=copies /copies/runtime /opt/podwire/copies
-# In a node's container, ip, tcpdump and the like run on the node; see podwire/node_tools.py.
+# In a node's container, ip, etcdctl and the like run on the node; see podwire/node_tools.py.
 ENV PATH=$PATH:/opt/podwire/venv/podwire-node-tools
 WORKDIR /var/lib/podwire
 ENTRYPOINT ["podwire"]

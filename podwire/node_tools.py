@@ -1,8 +1,8 @@
 """Makes ``ip``, ``tcpdump`` and the like in a node's container run on its emulated node.
 
-    python3 -P -m podwire.node_tools install PARENT      write a wrapper for each command
+    python3 -P -m podwire.node_tools install PARENT      write the wrappers and a file for bash
     python3 -P -m podwire.node_tools run COMMAND...      what a wrapper executes
-    python3 -P -m podwire.node_tools greet               what an interactive bash executes
+    python3 -P -m podwire.node_tools shell               what replaces an interactive bash
 
 The image has the wrappers at the end of its PATH, so they shadow no program.  Large imports come
 late, when Ctrl-C no longer prints a traceback.
@@ -10,19 +10,22 @@ late, when Ctrl-C no longer prints a traceback.
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from typing import Final
 
-from podwire.emulator.host.own_node import WRAPPERS, own_node
+from podwire.emulator.host.own_node import RECORD_IN_SHELL, WRAPPERS, own_node
 
 # The packages of the shell's table that have the network commands.
-TOPICS: Final = ("dns", "http", "ip", "link", "net", "netfilter", "stats")
+TOPICS: Final = ("dns", "etcd", "http", "ip", "link", "net", "netfilter", "stats")
 # What the pod networks and the daemons add to that table once a node runs.
 DAEMON_CLIENTS: Final = (
     *("birdc", "birdc6", "birdcl", "birdcl6", "calicoctl", "serf", "weave"),
     *("crictl", "journalctl", "systemctl"),
 )
+# Next to the wrappers' directory; the image's /etc/bash.bashrc reads it.
+BASHRC: Final = f"{WRAPPERS}.bashrc"
 # As in a shell, when there is no such program.
 EXIT_NOT_FOUND: Final = 127
 
@@ -33,20 +36,25 @@ def command_names() -> list[str]:
 
     on_node = node_commands()
     in_topics = (name for name, module in COMMANDS.items() if module.partition(".")[0] in TOPICS)
-    return [*filter(on_node.find, in_topics), *DAEMON_CLIENTS]
+    return [*filter(on_node.find, in_topics), *DAEMON_CLIENTS, "kubectl"]
 
 
 def install(parent: str) -> None:
-    """Create ``WRAPPERS`` in ``parent``, with wrappers that use this interpreter."""
+    """Create ``WRAPPERS`` and ``BASHRC`` in ``parent``; both use this interpreter."""
     import shlex
     from pathlib import Path
 
+    program = shlex.join((sys.executable, "-P", "-m", __spec__.name))
     directory = Path(parent, WRAPPERS)
     directory.mkdir()
     for name in command_names():
-        command = shlex.join((sys.executable, "-P", "-m", __spec__.name, "run", name))
-        (directory / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        (directory / name).write_text(f'#!/bin/sh\nexec {program} run {name} "$@"\n')
         (directory / name).chmod(0o755)
+    # With -i, bash also reads this for a command of -c, and for a script, whose name is then $0.
+    reads_terminal = "$- != *c* && $0 =~ (^-?|/)bash$ && -t 0"
+    Path(parent, BASHRC).write_text(
+        f'if [[ {reads_terminal} && -e "{RECORD_IN_SHELL}" ]]; then exec {program} shell; fi\n'
+    )
 
 
 def run(argv: list[str]) -> int:
@@ -79,27 +87,31 @@ def _without_node(argv: list[str]) -> str:
     )
 
 
-def greet() -> None:
-    """Tell the user of the container's shell how to get the node's."""
-    from podwire.emulator.base.commands import in_terminal, suggest
+def run_kubectl(arguments: list[str]) -> int:
+    """Run ``podwire kubectl``, which needs no node, and reads the container's files and URLs."""
+    from podwire.command import main
+    from podwire.emulator.base.commands import CLUSTER_VARIABLE
 
     if node := own_node():
-        with in_terminal(node.cluster):
-            print(
-                f"This is the container's shell. ip, iptables, ping, tcpdump and the like run on "
-                f"{node.name}.\nFor the node's own shell, with its files and processes, run: "
-                f"{suggest('shell', node.name)}",
-                file=sys.stderr,
-            )
+        os.environ.setdefault(CLUSTER_VARIABLE, node.cluster)
+    return main(["kubectl", "--", *arguments])
+
+
+def open_shell() -> int:
+    """Run the node's shell, and return its exit code."""
+    print("This is the node's shell. For the container's, run bash with --norc.", file=sys.stderr)
+    return run(["sh"])
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["install", parent]:
             install(parent)
+        case ["run", "kubectl", *arguments]:
+            sys.exit(run_kubectl(arguments))
         case ["run", program, *arguments]:
             sys.exit(run([program, *arguments]))
-        case ["greet"]:
-            greet()
+        case ["shell"]:
+            sys.exit(open_shell())
         case _:
             sys.exit(__doc__)

@@ -13,6 +13,9 @@ from podwire.healthcheck import VARIABLE
 
 # The name of the wrappers' directory.
 WRAPPERS: Final = "podwire-node-tools"
+_SUFFIX: Final = ".node"
+# The path of the record, for a shell to expand.
+RECORD_IN_SHELL: Final = f"${{{VARIABLE}-}}{_SUFFIX}"
 
 
 class OwnNode(NamedTuple):
@@ -39,7 +42,7 @@ def own_node() -> OwnNode | None:
 
 def _record_path() -> str:
     health = os.environ.get(VARIABLE)
-    return f"{health}.node" if health else ""
+    return health + _SUFFIX if health else ""
 
 
 def hide_wrappers() -> None:

@@ -17,6 +17,7 @@ import pytest
 
 from podwire import healthcheck
 from podwire.emulator.host.own_node import WRAPPERS
+from podwire.node_tools import BASHRC
 from tests.support.harness import COMMAND_TIMEOUT_S, Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.networks.calico_e2e import cluster_file
@@ -31,6 +32,8 @@ pytestmark = pytest.mark.e2e
 
 BASH: Final = shutil.which("bash") or "bash"
 ADDRESS_OF_C: Final = "10.10.80.13"
+# Prompts for one command; the node's shell would not have the container's variables.
+ASK: Final = 'while read -rp "$ " line; do eval "$line"; done'
 PCAP_MAGIC: Final = bytes.fromhex("d4c3b2a1")
 
 
@@ -173,11 +176,42 @@ def test_a_node_that_is_starting_says_what_to_do(containers: Containers) -> None
     assert "the log of this container" in err
 
 
-def test_only_the_shell_of_a_node_gets_a_greeting(containers: Containers) -> None:
-    greet = (sys.executable, "-m", "podwire.node_tools", "greet")
-    command = f"podwire shell --name {containers.podwire.name} c\n"
-    assert containers.run("c", *greet)[2].endswith(command)
-    assert containers.run("etcd", *greet) == (0, b"", "")
+def test_etcdctl_needs_no_endpoints(containers: Containers) -> None:
+    code, out, err = containers.run("a", "etcdctl", "get", "--prefix", "--keys-only", "/registry")
+    assert (code, err) == (0, "")
+    assert b"/default\n" in out
+
+
+def test_kubectl_uses_the_cluster_and_the_files_of_the_container(containers: Containers) -> None:
+    file = containers.podwire.home / "namespace.yaml"
+    file.write_text("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}")
+    found = containers.run("a", "kubectl", "apply", "-f", str(file))
+    assert found == (0, b"namespace/shop created\n", "")
+    assert containers.run("a", "kubectl", "get", "namespace", "other")[0] == 1
+
+
+def test_an_interactive_bash_is_the_shell_of_the_node(containers: Containers) -> None:
+    bash = [BASH, "--rcfile", str(containers.podwire.home / BASHRC)]
+    with TypedTerminal(bash, containers.env("c")) as terminal:
+        assert terminal.type("hostname; cat /proc/sys/net/ipv4/ip_forward") == "c\n1\n"
+        assert "is healthy" in terminal.type("etcdctl endpoint health")
+        assert terminal.type("kubectl get node a -o name") == "node/a\n"
+
+
+@pytest.mark.parametrize(
+    ("container", "arguments"),
+    [("etcd", ()), ("a", ("-ic", ASK)), ("a", ("-c", ASK)), ("a", ("-i", "SCRIPT"))],
+    ids=["without a node", "-ic", "-c", "script"],
+)
+def test_any_other_bash_is_that_of_the_container(
+    containers: Containers, container: str, arguments: tuple[str, ...]
+) -> None:
+    home = containers.podwire.home
+    (home / "ask.sh").write_text(ASK)
+    words = [str(home / "ask.sh") if each == "SCRIPT" else each for each in arguments]
+    bash = [BASH, "--rcfile", str(home / BASHRC), *words]
+    with TypedTerminal(bash, {**containers.env(container), "MINE": "mine"}) as terminal:
+        assert terminal.type('echo "$MINE"').endswith("mine\n")
 
 
 def test_the_programs_that_podwire_starts_do_not_find_the_wrappers(containers: Containers) -> None:

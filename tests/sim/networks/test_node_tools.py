@@ -41,4 +41,5 @@ def test_the_daemon_clients_are_those_of_the_nodes(monkeypatch: pytest.MonkeyPat
 def test_the_wrappers_are_the_network_commands_of_a_node() -> None:
     names = set(node_tools.command_names())
     assert names >= {"ip", "iptables-restore", "bridge", "ss", "conntrack", "ping", "tcpdump"}
-    assert names.isdisjoint({"sh", "sleep", "cat", "kubectl", "vagrant"})
+    assert names >= {"etcdctl", "kubectl"}
+    assert names.isdisjoint({"sh", "sleep", "cat", "vagrant"})
