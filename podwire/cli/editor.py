@@ -31,7 +31,11 @@ def edit_text(program: str, name: str, data: bytes | None) -> bytes | None:
     if not words:
         words = [each for each in (program, *EDITORS) if shutil.which(each)][:1]
     if not words:
-        print(f"{program}: no editor found on the host: set EDITOR", file=sys.stderr)
+        print(
+            f"{program}: no editor found: set EDITOR to one, or replace a text with "
+            "EDITOR='sed -i s/OLD/NEW/'",
+            file=sys.stderr,
+        )
         return None
     with tempfile.TemporaryDirectory(prefix="podwire-") as folder:
         path = Path(folder) / (name or "text")

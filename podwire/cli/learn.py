@@ -17,11 +17,13 @@ from podwire.apps.learn.lesson import GuidedStep, Lesson, parse, parse_and_warn
 from podwire.cli.selection import shell_cluster
 from podwire.cluster.spec.names import check_cluster_name
 from podwire.cluster.state.directory import ClusterDirectory
+from podwire.cluster.state.home import cluster_directory
 from podwire.emulator.base.browser_mode import AS_IN_BROWSER
-from podwire.emulator.base.commands import CLUSTER_VARIABLE, Command
+from podwire.emulator.base.commands import CLUSTER_VARIABLE, DEFAULT_CLUSTER, Command
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.installation import python_command
+from podwire.emulator.host.own_node import own_node
 
 if TYPE_CHECKING:
     import argparse
@@ -92,15 +94,40 @@ def run(args: argparse.Namespace) -> int:
             f"unexpected argument {args.lessons[0]!r}: pass one lesson or one action, as in "
             "'podwire learn overlay' or 'podwire learn hint'"
         )
-    if args.what is None:
+    code = _teach(cluster, args.what)
+    if args.what != "stop":
+        _name_the_shell()
+    return code
+
+
+def _name_the_shell() -> None:
+    """Under Compose, name the shell that runs the printed commands, unless the user is in it.
+
+    A prefix for each command would break their variables, pipes and background jobs.
+    """
+    service = os.environ.get("PODWIRE_COMPOSE_SERVICE")
+    # The parent of a process of "docker compose exec" is outside the container.
+    if not service or os.getppid() != 0:
+        return
+    from podwire.cluster.state.start_records import compose_command
+
+    bash = ("bash", "--norc") if own_node() else ("bash",)
+    if shell := compose_command(cluster_directory(DEFAULT_CLUSTER), "exec", service, *bash):
+        sys.stdout.flush()
+        print(f"\nType these commands in this container's shell:\n\n  {shell}", file=sys.stderr)
+
+
+def _teach(cluster: str, what: str | None) -> int:
+    """List the lessons, start one, or run an action of the current one."""
+    if what is None:
         return _list(cluster)
-    if args.what not in ACTIONS:
-        return _start(cluster, args.what)
+    if what not in ACTIONS:
+        return _start(cluster, what)
     if (current := progress.load(cluster)) is None:
         raise UsageError(
             f"no lesson is running in cluster {cluster!r}; 'podwire learn' lists the lessons"
         )
-    return ACTIONS[args.what](cluster, current)
+    return ACTIONS[what](cluster, current)
 
 
 def _list(cluster: str) -> int:
