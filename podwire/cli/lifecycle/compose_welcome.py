@@ -4,30 +4,40 @@
 
 COMPOSE is the start of the project's Compose commands, and SERVER the API server's URL on the host.
 The tour reads the running cluster and sends a ping; it creates no objects and injects no faults.
+"docker compose restart" starts all containers at once, so an incomplete tour is tried again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import ipaddress
 import os
+import re
 import shlex
 import sys
+import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from podwire.cli.components.cluster_options import spec_with
+from podwire.cli.components.refusals import check_restart
 from podwire.cli.lifecycle.demo_output import show, show_headers
+from podwire.cli.lifecycle.health import check_health
+from podwire.cli.lifecycle.missing_network import correct_advice
 from podwire.cluster.client.status import check_api_server, fetch_status
 from podwire.cluster.state.home import cluster_directory
+from podwire.cluster.state.settings_file import last_settings, stored_values
 from podwire.cluster.state.start_records import cluster_records
-from podwire.emulator.base.commands import selected_cluster
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.commands import Command, selected_cluster
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.routing_state import Route, RoutingState
+from podwire.emulator.host.control.supervisor_messages import AWAITS_NETWORK
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS
 from podwire.emulator.kube.client.rest import RestClient
@@ -42,13 +52,15 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.testing.captured_packet import CapturedPacket
 
-# The DNS pods are the last part of the nodes' start.
-DNS_TIMEOUT_S: Final = 60.0
-# If both have started on the first node, one of them moves to the second.
+# For the cluster's start, whose last part is that of the DNS pods.
+START_TIMEOUT_S: Final = 60.0
+# Between two attempts at the tour, and between two looks at a cluster without a pod network.
+PAUSE_S: Final = 1.0
+# If both DNS pods have started on the first node, one of them moves to the second.
 SPREAD_S: Final = 5.0
 # For a route to be learned, and then for the reply to a ping.
 CONVERGENCE_S: Final = 10
-# For all steps after the wait for DNS, in case a node hangs.
+# For one attempt at the tour, in case a node hangs.
 STEPS_TIMEOUT_S: Final = 30.0
 MAX_LISTED_NODES: Final = 5
 MAX_LISTED_SUBNETS: Final = 2
@@ -64,6 +76,11 @@ _SUBNET_HEADINGS: Final = {
     "flannel": "SUBNET LEASED IN ETCD",
     "calico": "BLOCK CLAIMED IN ETCD",
     "gossip": "SUBNET SPREAD BY GOSSIP",
+}
+# The arguments with which etcdctl reads those addresses.
+_SUBNET_QUERIES: Final = {
+    "flannel": ("get", "--prefix", "/coreos.com/network/subnets"),
+    "calico": ("get", "--prefix", "--keys-only", "/calico/ipam/v2/host"),
 }
 # Where a route comes from, by the network and the route's protocol.
 _ROUTE_ORIGINS: Final = {
@@ -92,63 +109,92 @@ class Welcome:
         self._environment = environment
         self._nodes: list[ComponentStatus] = []
         self._path: _Path | None = None
+        self._lacks_network = False
+        # The command that reads the nodes' subnets in a node's container, if it has worked.
+        self._subnet_query: Command | None = None
 
     def run(self) -> None:
-        """Print the tour as far as the cluster allows, and the commands in any case."""
-        try:
-            asyncio.run(self._tour())
-        except TimeoutError:
-            self._report("The tour ends here: the cluster has not responded in time")
-        except (PodwireError, OSError) as error:
-            self._report(f"The tour ends here: {printable(str(error))}")
-        finally:
-            self._print_commands()
+        """Print the tour and the commands; without a pod network, again after its installation."""
+        while True:
+            try:
+                self._print_tour()
+            finally:
+                self._print_commands()
+            if not self._lacks_network:
+                return
+            asyncio.run(_wait_for_installation())
+            print()
+
+    def _print_tour(self) -> None:
+        """Print the first complete tour, or else the last one, which goes as far as it can."""
+        deadline = time.monotonic() + START_TIMEOUT_S
+        text, is_complete = self._attempt()
+        if not is_complete:
+            print("Waiting for the cluster …", flush=True)
+        while not is_complete and time.monotonic() < deadline:
+            time.sleep(PAUSE_S)
+            text, is_complete = self._attempt()
+        print(text, end="", flush=True)
+
+    def _attempt(self) -> tuple[str, bool]:
+        """Return the text of the tour, and whether waiting can add nothing to it."""
+        self._path, self._lacks_network, self._subnet_query = None, False, None
+        is_complete = False
+        with contextlib.redirect_stdout(io.StringIO()) as text:
+            try:
+                is_complete = asyncio.run(asyncio.wait_for(self._tour(), STEPS_TIMEOUT_S))
+            except TimeoutError:
+                self._report("The tour ends here: the cluster has not responded in time")
+            except (PodwireError, OSError) as error:
+                self._report(f"The tour ends here: {error}")
+        return text.getvalue(), is_complete
 
     def _report(self, problem: str) -> None:
-        print(f"{problem}. To see why: {self._compose} exec ui podwire diagnose", flush=True)
+        lines = [*problem.split("\n"), f"To see why: {self._compose} exec ui podwire diagnose"]
+        print(*map(printable, lines), sep="\n")
 
-    async def _tour(self) -> None:
+    async def _tour(self) -> bool:
         status = await fetch_status(selected_cluster())
         self._nodes = status["nodes"]
         check_api_server(status)
-        pods = await self._wait_for_dns(status)
-        async with asyncio.timeout(STEPS_TIMEOUT_S):
-            await _show_containers(status)
-            self._path = _choose_path(self._nodes, pods)
-            if self._path is None:
-                print("No packet is shown: that needs a DNS pod, and a second working node.")
-                return
-            async with NodeClient(self._path.source["control"]) as source:
-                await _wait_for_route(source, self._path)
-                packets, output = await _ping(source, self._path)
-                # Only now, because the route may have changed before a request got through.
-                await _show_route(source, self._path, status["network"])
-            _show_packet(packets, output, self._path, self._nodes)
+        has_started = _has_started(status)
+        if node := await _node_without_network(status):
+            await self._show_installation(status, node)
+            self._lacks_network = True
+            return has_started
+        pods, has_dns = await _dns_pods(status)
+        if not has_dns:
+            self._report("Cluster DNS is not ready.")
+        await _show_containers(status)
+        self._path = _choose_path(self._nodes, pods)
+        if self._path is None:
+            print("No packet is shown: that needs a DNS pod, and a second working node.")
+            return has_started and has_dns
+        async with NodeClient(self._path.source["control"]) as source:
+            self._subnet_query = await _subnet_query(source, status["network"])
+            await _wait_for_route(source, self._path)
+            packets, output = await _ping(source, self._path)
+            # Only now, because the route may have changed before a request got through.
+            await _show_route(source, self._path, status["network"])
+        _show_packet(packets, output, self._path, self._nodes)
+        return has_started and has_dns
 
-    async def _wait_for_dns(self, status: ClusterStatus) -> list[Object]:
-        """Return the ready DNS pods, once they have started and none is about to move."""
-        ready: list[Object] = []
-
-        async def has_started() -> bool:
-            deployments = await api.list(DEPLOYMENTS, DNS_NAMESPACE, label_selector=DNS_LABEL)
-            pods = (await api.list(PODS, DNS_NAMESPACE, label_selector=DNS_LABEL)).items
-            ready[:] = filter(_is_ready, pods)
-            wanted: int = sum(each["spec"]["replicas"] for each in deployments.items)
-            return len(pods) == len(ready) >= wanted
-
-        async def is_spread() -> bool:
-            return await has_started() and len({each["spec"]["nodeName"] for each in ready}) > 1
-
-        async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as api:
-            try:
-                await poll(has_started, bool, DNS_TIMEOUT_S)
-            except TimeoutError:
-                self._report("Cluster DNS is not ready")
-                return ready
-            if len(ready) > 1:
-                with contextlib.suppress(TimeoutError):
-                    await poll(is_spread, bool, SPREAD_S)
-        return ready
+    async def _show_installation(self, status: ClusterStatus, node: ComponentStatus) -> None:
+        """Print the advice of ``podwire status``, for a host without kubectl."""
+        prefix = f"{self._compose} exec ui"
+        await correct_advice(status)
+        if not _awaits_network(node):
+            # The installation has begun, and needs another step than the manifest.
+            print(*map(printable, node["faults"]), sep="\n")
+            print(f"Type kubectl's commands in this shell:\n  {prefix} bash")
+        else:
+            async with NodeClient(node["control"]) as client:
+                pods = (await client.inspect())["system_pods"]
+            print("The nodes are NotReady until you install a pod network:")
+            for pod in pods:
+                if pod["is_awaited"] and pod["create"]:
+                    print(f"  {prefix} {Command.of(pod['create'])}")
+        print(f"The tour then continues in this log: {self._compose} logs -f welcome")
 
     def _print_commands(self) -> None:
         """Print lines that can be pasted, so they are neither wrapped nor aligned."""
@@ -156,29 +202,51 @@ class Welcome:
         kubeconfig = f"podwire kubeconfig --raw --server {shlex.quote(self._server)} > kubeconfig"
         # The container cannot set the mode of a file on the host.
         private_file = "install -m 600 /dev/null kubeconfig"
-        nodes = {node["name"] for node in self._nodes} | _running_components()
-        added = len(nodes - {"controlplane", *FIXED_NODES})
-        sections = {
-            "In another terminal, get the live map's URL, write a kubeconfig, and run the tests:": [
-                f"{podwire} ui",
-                f"{private_file} && {compose} exec -T controlplane {kubeconfig}",
-                f"{compose} run --rm tests",
-            ],
-            "Open a node's shell, for ip route, tcpdump or iptables:": [
-                f"{compose} exec kube-0 podwire shell kube-0",
-            ],
-            "Switch to Calico, and see the BGP UPDATEs that announce the nodes' blocks:": [
-                self._up_command("calico", added),
-                f"{compose} logs kube-0 | grep UPDATE",
-            ],
-            "Switch to gossip, cut a link, and see a third node relay the packets:": [
-                self._up_command("gossip", max(added, 1)),
-                *self._detour_commands(podwire),
-            ],
-        }
+        clients = [
+            f"{podwire} ui",
+            f"{private_file} && {compose} exec -T controlplane {kubeconfig}",
+        ]
+        shell = f"{compose} exec kube-0 bash"
+        if self._lacks_network:
+            sections = {
+                "In another terminal, get the live map's URL, and write a kubeconfig:": clients
+            }
+        else:
+            sections = {
+                "In another terminal, get the live map's URL, write a kubeconfig, and run the "
+                "tests:": [*clients, f"{compose} run --rm tests"]
+            }
+        if self._subnet_query:
+            sections["Read the nodes' subnets, or open a node's shell for ip and tcpdump:"] = [
+                f"{compose} exec kube-0 {self._subnet_query}",
+                shell,
+            ]
+        else:
+            sections["Open a node's shell, for ip route, tcpdump or iptables:"] = [shell]
+        if not self._lacks_network:
+            sections |= self._network_changes(podwire)
         print()
         for title, commands in sections.items():
             print("\n  ".join([title, *commands]), flush=True)
+
+    def _network_changes(self, podwire: str) -> dict[str, list[str]]:
+        """Return the sections about the other pod networks that this cluster can run."""
+        nodes = {node["name"] for node in self._nodes} | _running_components()
+        added = len(nodes - {"controlplane", *FIXED_NODES})
+        sections = {}
+        if _can_switch_to("calico"):
+            sections[
+                "Switch to Calico, and see the BGP UPDATEs that announce the nodes' blocks:"
+            ] = [
+                self._up_command("calico", added),
+                f"{self._compose} logs kube-0 | grep UPDATE",
+            ]
+        if _can_switch_to("gossip"):
+            sections["Switch to gossip, cut a link, and see a third node relay the packets:"] = [
+                self._up_command("gossip", max(added, 1)),
+                *self._detour_commands(podwire),
+            ]
+        return sections
 
     def _up_command(self, network: str, added_nodes: int) -> str:
         """Return the command that changes the network, and keeps all other settings."""
@@ -199,6 +267,79 @@ class Welcome:
             observe = ["trace", "-n", DNS_NAMESPACE, source, self._path.pod]
         commands = (["cut", source, target], observe, ["heal", source, target])
         return [f"{podwire} {shlex.join(words)}" for words in commands]
+
+
+def _can_switch_to(network: str) -> bool:
+    """Return whether the control plane would restart with this network, and install it."""
+    name = selected_cluster()
+    directory = cluster_directory(name)
+    settings = last_settings(directory)
+    # A cluster file that may contain a password is not stored.
+    if settings is None or (settings.file and settings.text is None):
+        return False
+    try:
+        spec = spec_with(name, settings._replace(network=network), is_open=None)
+        check_restart(stored_values(directory), spec)
+    except UsageError:
+        return False
+    return spec.installs_network
+
+
+def _has_started(status: ClusterStatus) -> bool:
+    """Return whether the nodes of compose.yaml are ready, or stopped by an injected fault."""
+    started = (each for each in status["nodes"] if each.get("fault") or not _problem_of(each))
+    return {each["name"] for each in started}.issuperset(FIXED_NODES)
+
+
+def _awaits_network(node: ComponentStatus) -> bool:
+    return any(text.startswith(AWAITS_NETWORK) for text in node.get("faults", ()))
+
+
+async def _node_without_network(status: ClusterStatus) -> ComponentStatus | None:
+    """Return a node that waits for the user to install the pod network."""
+    await check_health(status["nodes"])
+    return next(filter(_awaits_network, status["nodes"]), None)
+
+
+async def _wait_for_installation() -> None:
+    while True:
+        await asyncio.sleep(PAUSE_S)
+        with contextlib.suppress(PodwireError, OSError):
+            status = await fetch_status(selected_cluster())
+            if not await _node_without_network(status) and _has_started(status):
+                return
+
+
+async def _dns_pods(status: ClusterStatus) -> tuple[list[Object], bool]:
+    """Return the ready DNS pods once none is about to move, and whether that is all of them."""
+    ready: list[Object] = []
+
+    async def has_started() -> bool:
+        deployments = await api.list(DEPLOYMENTS, DNS_NAMESPACE, label_selector=DNS_LABEL)
+        pods = (await api.list(PODS, DNS_NAMESPACE, label_selector=DNS_LABEL)).items
+        ready[:] = filter(_is_ready, pods)
+        wanted: int = sum(each["spec"]["replicas"] for each in deployments.items)
+        return len(pods) == len(ready) >= wanted
+
+    async def is_spread() -> bool:
+        return await has_started() and len({each["spec"]["nodeName"] for each in ready}) > 1
+
+    async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as api:
+        if not await has_started():
+            return ready, False
+        if len(ready) > 1:
+            with contextlib.suppress(TimeoutError):
+                await poll(is_spread, bool, SPREAD_S)
+    return ready, True
+
+
+async def _subnet_query(node: NodeClient, network: str) -> Command | None:
+    """Return the command that reads the nodes' subnets from etcd, if it finds any."""
+    if network not in _SUBNET_QUERIES:
+        return None
+    argv = ("etcdctl", *_SUBNET_QUERIES[network])
+    done = await run_on_node(node, argv)
+    return Command.of(argv) if done.exit_code == 0 and done.stdout else None
 
 
 def _running_components() -> set[str]:
@@ -246,6 +387,7 @@ async def _show_containers(status: ClusterStatus) -> None:
     show(aligned(rows))
     if unlisted := nodes[MAX_LISTED_NODES:]:
         show([f"… and {len(unlisted)} more"])
+    print("A node's first port carries VXLAN, and its second port all other packets.")
 
 
 async def _node_row(node: ComponentStatus) -> tuple[str, str, str]:
@@ -253,7 +395,7 @@ async def _node_row(node: ComponentStatus) -> tuple[str, str, str]:
         return node["name"], f"({problem})", ""
     async with NodeClient(node["control"]) as client:
         subnets = RoutingState.from_wire(await client.routing()).subnets
-    ports = sorted((node["vxlan_port"], node["carrier_port"]))
+    ports = node["vxlan_port"], node["carrier_port"]
     sockets = ", ".join(f"{node['underlay']}:{port}" for port in ports)
     prefixes = abridged([each.prefix for each in subnets], MAX_LISTED_SUBNETS)
     return node["name"], f"udp {sockets}", prefixes or "none yet"
@@ -287,6 +429,25 @@ async def _show_route(source: NodeClient, path: _Path, network: str) -> None:
     routes = (await run_on_node(source, argv)).stdout
     print(f"\nTo reach the pods of {path.target['name']}, {name} {origin}:")
     show([f"{name}$ {shlex.join(argv)}", *routes.splitlines()])
+    await _show_tunnel_end(source, name, route)
+
+
+async def _show_tunnel_end(source: NodeClient, name: str, route: Route) -> None:
+    """With VXLAN, print the two entries that lead from the route's next hop to the other node."""
+    if not (route.gateway and route.device):
+        return
+    neigh = ["ip", "neigh", "show", route.gateway, "dev", route.device]
+    fdb = ["bridge", "fdb", "show", "dev", route.device]
+    neighbor = (await run_on_node(source, neigh)).stdout.strip()
+    if not (mac := re.search(r" lladdr (\S+)", neighbor)):
+        return
+    entries = (await run_on_node(source, fdb)).stdout.splitlines()
+    if ends := [each for each in entries if each.startswith(f"{mac[1]} dst ")]:
+        table = "NDP" if ":" in route.gateway else "ARP"
+        print(f"An {table} entry gives the next hop's MAC address, and an FDB entry its node:")
+        show([f"{name}$ {shlex.join(neigh)}", neighbor, f"{name}$ {shlex.join(fdb)}", *ends])
+        if others := sum(" dst " in each for each in entries) - len(ends):
+            show([f"… and {others} more"])
 
 
 async def _ping(source: NodeClient, path: _Path) -> tuple[list[CapturedPacket], str]:
