@@ -166,18 +166,27 @@ def test_a_compose_service_becomes_a_service_of_the_cluster(project: Project) ->
 
 
 def test_the_container_of_a_node_acts_as_the_node(project: Project) -> None:
-    routes, private_file, capture, _shell, elsewhere = guide_commands("Run commands on a node")
+    commands = guide_commands("Run commands on a node")
+    routes, private_file, capture, leases, _shell, elsewhere = commands
+    assert project.run(*leases).out.count('"PublicIP"') == len(NODES)
     assert " dev eth0 " in project.run(*routes).out
     assert project.run(*elsewhere).out == project.compose("exec", "kube-1", "ip", "route").out
     ping = "docker compose exec -d kube-1 ping -c 20 -i 0.5 kube-0"
     project.run("sh", "-ec", f"{ping}; {' '.join(private_file)}; {' '.join(capture)}")
     assert (project.directory / "kube-0.pcap").stat().st_mode & 0o777 == 0o600
     assert (project.directory / "kube-0.pcap").read_bytes().startswith(bytes.fromhex("d4c3b2a1"))
-    greeting = project.compose("exec", "kube-0", "bash", "-ic", "true").err
-    assert "podwire shell kube-0\n" in greeting
+    script = "echo $PODWIRE_COMPOSE_SERVICE; kubectl get pod web -o name"
+    assert project.compose("exec", "kube-0", "bash", "-ic", script).out == "kube-0\npod/web\n"
     without_node = project.compose("exec", "ui", "ip", "route", check=False)
     assert without_node.code == 127
     assert "podwire exec NODE -- ip route" in without_node.err
+
+
+def test_lessons_name_a_shell_that_has_their_commands(project: Project) -> None:
+    *_, shell = project.podwire("learn").err.splitlines()
+    assert shell == f"  docker compose -p {project.name} exec ui bash"
+    done = project.run(*shell.split(), "-ec", "podwire learn; kubectl get pod web -o name")
+    assert (done.out.splitlines()[-1], done.err) == ("pod/web", "")
 
 
 def test_the_logs_show_the_protocol_and_the_packets(project: Project) -> None:

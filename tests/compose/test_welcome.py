@@ -32,11 +32,14 @@ def test_the_printed_commands_lead_from_flannel_to_a_detour(clone: Path, image: 
         (lease,) = re.findall(r"kube-1 +udp 10\.17\.95\.205:8472, \S+ +(\S+/24)", tour)
         assert f"{lease} via " in tour
         assert "VXLAN  VNI 1" in tour
-        shell, calico, updates, gossip, cut, trace, heal = suggested_commands(tour)[3:]
+        leases, shell, calico, updates, gossip, cut, trace, heal = suggested_commands(tour)[3:]
+        assert lease.replace("/", "-") in paste(leases)
 
         # The shell needs a terminal, which "script" provides.
-        typed = f"printf 'ip route; exit\\n' | script -qec {shlex.quote(shell)} /dev/null"
-        assert f"{lease} via " in paste(typed)
+        typed = f"printf 'ip route; cat /run/flannel/subnet.env; exit\\n' | script -qec {shlex.quote(shell)} /dev/null"
+        on_node = paste(typed)
+        assert f"{lease} via " in on_node
+        assert "FLANNEL_SUBNET=" in on_node
 
         paste(calico)
         wait_until("an UPDATE is logged", lambda: "UPDATE from" in paste(updates, check=False))
