@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.compose.project import BUILD_TIMEOUT_S, Project, wait_until
-from tests.support.welcome import suggested_commands
+from tests.compose.project import BUILD_TIMEOUT_S, Project, copy_tree, wait_until
+from tests.support.documented_commands import read_section
+from tests.support.welcome import MANIFESTS, suggested_commands
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -36,7 +37,8 @@ def test_the_printed_commands_lead_from_flannel_to_a_detour(clone: Path, image: 
         assert lease.replace("/", "-") in paste(leases)
 
         # The shell needs a terminal, which "script" provides.
-        typed = f"printf 'ip route; cat /run/flannel/subnet.env; exit\\n' | script -qec {shlex.quote(shell)} /dev/null"
+        line = "ip route; cat /run/flannel/subnet.env; exit"
+        typed = f"echo '{line}' | script -qec {shlex.quote(shell)} /dev/null"
         on_node = paste(typed)
         assert f"{lease} via " in on_node
         assert "FLANNEL_SUBNET=" in on_node
@@ -52,3 +54,34 @@ def test_the_printed_commands_lead_from_flannel_to_a_detour(clone: Path, image: 
         print(tour, paste(trace))
         paste(heal)
         wait_until("the detour ends", lambda: "node-1" not in paste(trace, check=False))
+
+
+@pytest.mark.thorough(repeats="test_the_printed_commands_lead_from_flannel_to_a_detour")
+def test_the_reference_installs_flannel_and_replaces_it(tmp_path: Path, image: str) -> None:
+    """The engine may have no route to upstream's manifests, so small files stand in."""
+    copy_tree(tmp_path)
+    file = tmp_path / "examples/compose-cluster.yaml"
+    file.write_text(re.sub(r"(?m)^network: .*", "installNetwork: false", file.read_text()))
+    (tmp_path / "examples/$FLANNEL").write_text(MANIFESTS["kube-flannel.yml"])
+    (tmp_path / "examples/$CALICO").write_text(MANIFESTS["calico.yaml"])
+    settings = {"PODWIRE_IMAGE": image, "PODWIRE_SUBNET": "10.18", "PODWIRE_HOST": "127.0.0.18"}
+    project = Project(tmp_path, "bare", **settings)
+    (step,) = read_section("compose-reference", "Installing the network yourself").steps
+    *_, install, wait, remove, install_other = map(shlex.split, step.commands)
+
+    def with_file(command: list[str]) -> None:
+        *words, name = command
+        project.run("sh", "-c", '"$@" - < "$0"', f"examples/{name}", *words)
+
+    def wait_for_tour(text: str) -> None:
+        wait_until(f"{text!r} is printed", lambda: text in project.compose("logs", "welcome").out)
+
+    with project.cleaned_up():
+        project.compose("up", "-d", "--wait")
+        wait_for_tour("Install flannel")
+        with_file(install)
+        project.run(*wait)
+        wait_for_tour("VXLAN  VNI 1")
+        with_file(remove)
+        with_file(install_other)
+        wait_for_tour("has learned this route by BGP")

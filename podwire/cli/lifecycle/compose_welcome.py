@@ -21,6 +21,7 @@ import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from podwire.agents.pod_network.installations import is_operator
 from podwire.cli.components.cluster_options import spec_with
 from podwire.cli.components.refusals import check_restart
 from podwire.cli.lifecycle.demo_output import show, show_headers
@@ -48,14 +49,18 @@ from podwire.testing.polling import poll
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.agents.pod_network import Network
+    from podwire.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.testing.captured_packet import CapturedPacket
 
 # For the cluster's start, whose last part is that of the DNS pods.
 START_TIMEOUT_S: Final = 60.0
-# Between two attempts at the tour, and between two looks at a cluster without a pod network.
-PAUSE_S: Final = 1.0
+# Between two attempts at the tour.
+RETRY_S: Final = 1.0
+# Between two looks at a cluster whose user installs the pod network.
+WATCH_S: Final = 2.0
 # If both DNS pods have started on the first node, one of them moves to the second.
 SPREAD_S: Final = 5.0
 # For a route to be learned, and then for the reply to a ping.
@@ -109,36 +114,42 @@ class Welcome:
         self._environment = environment
         self._nodes: list[ComponentStatus] = []
         self._path: _Path | None = None
-        self._lacks_network = False
+        # The pod network that the tour has found; "" if the user has yet to install one.
+        self._network: str | None = None
+        self._has_operator = False
         # The command that reads the nodes' subnets in a node's container, if it has worked.
         self._subnet_query: Command | None = None
 
     def run(self) -> None:
-        """Print the tour and the commands; without a pod network, again after its installation."""
+        """Print the tour and the commands; again whenever the user installs a pod network."""
         while True:
             try:
                 self._print_tour()
             finally:
                 self._print_commands()
-            if not self._lacks_network:
+            spec = _running_spec()
+            if self._network != "" and not (spec and spec.installable):
                 return
-            asyncio.run(_wait_for_installation())
+            asyncio.run(_wait_for_other_network(self._network))
             print()
 
     def _print_tour(self) -> None:
         """Print the first complete tour, or else the last one, which goes as far as it can."""
-        deadline = time.monotonic() + START_TIMEOUT_S
-        text, is_complete = self._attempt()
+        deadline, shown = time.monotonic() + START_TIMEOUT_S, self._network
+        text, is_complete = self._attempt(shown)
         if not is_complete:
             print("Waiting for the cluster …", flush=True)
         while not is_complete and time.monotonic() < deadline:
-            time.sleep(PAUSE_S)
-            text, is_complete = self._attempt()
+            time.sleep(RETRY_S)
+            text, is_complete = self._attempt(shown)
         print(text, end="", flush=True)
 
-    def _attempt(self) -> tuple[str, bool]:
-        """Return the text of the tour, and whether waiting can add nothing to it."""
-        self._path, self._lacks_network, self._subnet_query = None, False, None
+    def _attempt(self, shown: str | None) -> tuple[str, bool]:
+        """Return the text of the tour, and whether waiting can add nothing to it.
+
+        ``shown`` is the network of the last tour that was printed.
+        """
+        self._path = self._network = self._subnet_query = None
         is_complete = False
         with contextlib.redirect_stdout(io.StringIO()) as text:
             try:
@@ -147,7 +158,8 @@ class Welcome:
                 self._report("The tour ends here: the cluster has not responded in time")
             except (PodwireError, OSError) as error:
                 self._report(f"The tour ends here: {error}")
-        return text.getvalue(), is_complete
+        # While a new DaemonSet replaces its pod, a node reports a missing network once more.
+        return text.getvalue(), is_complete and self._network != shown
 
     def _report(self, problem: str) -> None:
         lines = [*problem.split("\n"), f"To see why: {self._compose} exec ui podwire diagnose"]
@@ -158,9 +170,10 @@ class Welcome:
         self._nodes = status["nodes"]
         check_api_server(status)
         has_started = _has_started(status)
-        if node := await _node_without_network(status):
-            await self._show_installation(status, node)
-            self._lacks_network = True
+        self._has_operator = await _has_operator(status)
+        self._network = await _installed_network(status)
+        if not self._network:
+            await self._show_installation(status)
             return has_started
         pods, has_dns = await _dns_pods(status)
         if not has_dns:
@@ -171,6 +184,8 @@ class Welcome:
             print("No packet is shown: that needs a DNS pod, and a second working node.")
             return has_started and has_dns
         async with NodeClient(self._path.source["control"]) as source:
+            if (former := (await source.status())["network"]) != self._network:
+                raise PodwireError(f"{self._path.source['name']} still runs {former}")
             self._subnet_query = await _subnet_query(source, status["network"])
             await _wait_for_route(source, self._path)
             packets, output = await _ping(source, self._path)
@@ -179,22 +194,27 @@ class Welcome:
         _show_packet(packets, output, self._path, self._nodes)
         return has_started and has_dns
 
-    async def _show_installation(self, status: ClusterStatus, node: ComponentStatus) -> None:
+    async def _show_installation(self, status: ClusterStatus) -> None:
         """Print the advice of ``podwire status``, for a host without kubectl."""
-        prefix = f"{self._compose} exec ui"
-        await correct_advice(status)
-        if not _awaits_network(node):
-            # The installation has begun, and needs another step than the manifest.
-            print(*map(printable, node["faults"]), sep="\n")
-            print(f"Type kubectl's commands in this shell:\n  {prefix} bash")
+        spec = _running_spec()
+        if spec is None or self._has_operator:
+            # A manifest would block the operator, whose next step only diagnosis knows.
+            await correct_advice(status)
+            faults = (text for node in status["nodes"] for text in node.get("faults", ()))
+            print(*map(printable, dict.fromkeys(faults)), sep="\n")
+            print(f"Type kubectl's commands in this shell:\n  {self._compose} exec ui bash")
         else:
-            async with NodeClient(node["control"]) as client:
-                pods = (await client.inspect())["system_pods"]
-            print("The nodes are NotReady until you install a pod network:")
-            for pod in pods:
-                if pod["is_awaited"] and pod["create"]:
-                    print(f"  {prefix} {Command.of(pod['create'])}")
+            print("The cluster has no pod network, so its nodes are NotReady.")
+            for index, network in enumerate(spec.possible_networks):
+                title = f"{'Or install' if index else 'Install'} {network.name}:"
+                print("\n  ".join([title, *self._install_commands(network)]))
         print(f"The tour then continues in this log: {self._compose} logs -f welcome")
+
+    def _install_commands(self, network: Network) -> list[str]:
+        assert network.manifest is not None
+        apply = ["kubectl", "apply", "-f", network.manifest.url]
+        commands = (apply, *network.adapt_manifest(network.pod_cidr))
+        return [f"{self._compose} exec ui {Command.of(words)}" for words in commands]
 
     def _print_commands(self) -> None:
         """Print lines that can be pasted, so they are neither wrapped nor aligned."""
@@ -207,7 +227,7 @@ class Welcome:
             f"{private_file} && {compose} exec -T controlplane {kubeconfig}",
         ]
         shell = f"{compose} exec kube-0 bash"
-        if self._lacks_network:
+        if self._network == "":
             sections = {
                 "In another terminal, get the live map's URL, and write a kubeconfig:": clients
             }
@@ -223,14 +243,28 @@ class Welcome:
             ]
         else:
             sections["Open a node's shell, for ip route, tcpdump or iptables:"] = [shell]
-        if not self._lacks_network:
-            sections |= self._network_changes(podwire)
+        sections |= self._other_manifests() | self._network_changes(podwire)
         print()
         for title, commands in sections.items():
             print("\n  ".join([title, *commands]), flush=True)
 
+    def _other_manifests(self) -> dict[str, list[str]]:
+        """Return the sections that replace the network's manifest with that of another one."""
+        spec = _running_spec()
+        if not (spec and self._network and spec.network.manifest) or self._has_operator:
+            return {}
+        delete = Command("kubectl delete -f", (spec.network.manifest.url,))
+        return {
+            f"Remove {spec.network.name} and install {other.name}; the tour then repeats:": [
+                f"{self._compose} exec ui {delete}",
+                *self._install_commands(other),
+            ]
+            for other in spec.installable
+            if other.name != spec.network.name
+        }
+
     def _network_changes(self, podwire: str) -> dict[str, list[str]]:
-        """Return the sections about the other pod networks that this cluster can run."""
+        """Return the sections about the pod networks that the cluster can restart with."""
         nodes = {node["name"] for node in self._nodes} | _running_components()
         added = len(nodes - {"controlplane", *FIXED_NODES})
         sections = {}
@@ -269,20 +303,28 @@ class Welcome:
         return [f"{podwire} {shlex.join(words)}" for words in commands]
 
 
-def _can_switch_to(network: str) -> bool:
-    """Return whether the control plane would restart with this network, and install it."""
+def _running_spec(network: str | None = None) -> ClusterSpec | None:
+    """Return the control plane's cluster; None if it is unknown, or does not fit ``network``."""
     name = selected_cluster()
     directory = cluster_directory(name)
     settings = last_settings(directory)
     # A cluster file that may contain a password is not stored.
     if settings is None or (settings.file and settings.text is None):
-        return False
+        return None
+    if network is not None:
+        settings = settings._replace(network=network, follows_manifests=False)
     try:
-        spec = spec_with(name, settings._replace(network=network), is_open=None)
+        spec = spec_with(name, settings, is_open=None)
         check_restart(stored_values(directory), spec)
     except UsageError:
-        return False
-    return spec.installs_network
+        return None
+    return spec
+
+
+def _can_switch_to(network: str) -> bool:
+    """Return whether the control plane would restart with this network, and install it."""
+    spec = _running_spec(network)
+    return spec is not None and spec.installs_network
 
 
 def _has_started(status: ClusterStatus) -> bool:
@@ -291,22 +333,24 @@ def _has_started(status: ClusterStatus) -> bool:
     return {each["name"] for each in started}.issuperset(FIXED_NODES)
 
 
-def _awaits_network(node: ComponentStatus) -> bool:
-    return any(text.startswith(AWAITS_NETWORK) for text in node.get("faults", ()))
-
-
-async def _node_without_network(status: ClusterStatus) -> ComponentStatus | None:
-    """Return a node that waits for the user to install the pod network."""
+async def _installed_network(status: ClusterStatus) -> str:
+    """Return the pod network, or "" if a node waits for the user to install one."""
     await check_health(status["nodes"])
-    return next(filter(_awaits_network, status["nodes"]), None)
+    faults = (text for node in status["nodes"] for text in node.get("faults", ()))
+    return "" if any(text.startswith(AWAITS_NETWORK) for text in faults) else status["network"]
 
 
-async def _wait_for_installation() -> None:
+async def _has_operator(status: ClusterStatus) -> bool:
+    async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as api:
+        return any(map(is_operator, (await api.list(DEPLOYMENTS, "")).items))
+
+
+async def _wait_for_other_network(shown: str | None) -> None:
     while True:
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(WATCH_S)
         with contextlib.suppress(PodwireError, OSError):
             status = await fetch_status(selected_cluster())
-            if not await _node_without_network(status) and _has_started(status):
+            if await _installed_network(status) != shown and _has_started(status):
                 return
 
 

@@ -23,12 +23,11 @@ from podwire.cli.lifecycle import compose_welcome
 from podwire.cli.lifecycle.compose_welcome import FIXED_NODES
 from podwire.emulator.base.errors import PodwireError
 from tests.compose.project import readme_commands
-from tests.support.cluster import network_manifests
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.paths import ROOT
 from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
-from tests.support.welcome import suggested_commands
+from tests.support.welcome import MANIFESTS, commands_below, suggested_commands
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -203,19 +202,33 @@ def test_the_tour_waits_for_a_cluster_that_restarts(home: Path) -> None:
     assert "PODWIRE_NETWORK" not in output
 
 
-def test_the_tour_follows_the_step_that_installs_the_network(home: Path) -> None:
-    (file := home / "bare.yaml").write_text("installNetwork: false\n")
+@pytest.mark.thorough("flannel-calico")
+@pytest.mark.parametrize("sequence", ["flannel", "flannel-calico"])
+def test_the_tour_follows_the_steps_that_install_a_network(home: Path, sequence: str) -> None:
+    """The range is that of compose.yaml's cluster, so flannel's manifest needs an edit."""
+    file = home / "bare.yaml"
+    file.write_text("installNetwork: false\nnetwork: {podCIDR: 192.168.0.0/16}\n")
+
+    def paste(output: str, title: str) -> None:
+        for command in commands_below(title, output):
+            words = shlex.split(command.removeprefix(f"{COMPOSE} -p shop exec ui kubectl "))
+            manifest = MANIFESTS.get(words[-1].rpartition("/")[2])
+            terminals.podwire.kubectl(*words[:-1], "-" if manifest else words[-1], stdin=manifest)
+
     with containers(home) as terminals:
         start(terminals, str(file))
         with running_service(terminals) as output_with:
-            before = output_with("kube-0 bash")
-            (url,) = re.findall(r"exec ui kubectl apply -f (\S+/kube-flannel.yml)\n", before)
-            assert url in terminals.podwire.podwire("status").out
-            assert "run --rm tests" not in before
-            manifest = yaml.safe_dump_all(network_manifests.flannel())
-            terminals.podwire.kubectl("apply", "-f", "-", stdin=manifest)
-            assert terminals.running["welcome"].wait(120) == 0
-            output = output_with("VXLAN  VNI 1")
+            output = output_with("kube-0 bash")
+            assert "Or install calico:" in output
+            assert "run --rm tests" not in output
+            paste(output, "Install flannel")
+            output = output_with("Remove flannel")
+            assert "VXLAN  VNI 1" in output
+            if "calico" in sequence:
+                paste(output, "Remove flannel")
+                output = output_with("Remove calico")
+                assert "has learned this route by BGP" in output
+    assert output.count("Install flannel") == 1
     assert "PODWIRE_NETWORK" not in output
 
 
