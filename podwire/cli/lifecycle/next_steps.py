@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING
 
 from podwire.agents.networks import WITHOUT_RELAYS
@@ -98,6 +99,8 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         if each.manifest is not None:
             comment = f"or {each.name} instead" if installation else "makes the nodes Ready"
             installation += f"  {kubectl} apply -f {each.manifest.url}   # {comment}\n"
+            for _, *arguments in each.adapt_manifest(each.pod_cidr):
+                installation += f"  {kubectl} {shlex.join(arguments)}\n"
     texts = (joining, graph_note(plan.spec), advice, lifetime.description())
     notes = "".join(f"\n{note}\n" for note in texts if note)
     result = f"Cluster {plan.spec.name!r} is up"

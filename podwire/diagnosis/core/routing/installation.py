@@ -19,6 +19,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP, OPERATOR_NAMESPACE
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.counterfactuals import kubectl
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
@@ -51,7 +52,25 @@ def lack_of(evidence: Evidence, pod: SystemPodState) -> Lack | None:
         return Lack(
             "Calico's operator was removed", _apply("Apply Calico's manifest", manifest.url)
         )
-    return _deleted_manifest(evidence, pod, manifest)
+    other_range = _other_range(evidence, pod, manifest) if pod["manifest"] else None
+    return other_range or _deleted_manifest(evidence, pod, manifest)
+
+
+def _other_range(
+    evidence: Evidence, pod: SystemPodState, manifest: UpstreamManifest
+) -> Lack | None:
+    """Return how to install a manifest that does not work with the cluster's pod range."""
+    pod_cidr = evidence.ranges[4][0] if 4 in evidence.ranges else evidence.pod_cidr
+    if not (edits := networks.find(evidence.network).adapt_manifest(Prefix.parse_any(pod_cidr))):
+        return None
+    return Lack(
+        f"{evidence.network}'s manifest is missing, and needs the cluster's pod range {pod_cidr} "
+        f"instead of {manifest.pod_cidr}",
+        with_commands(
+            f"Apply it with that range{other_manifests(pod)}",
+            [["kubectl", "apply", "-f", manifest.url], *edits],
+        ),
+    )
 
 
 def other_manifests(pod: SystemPodState) -> str:
