@@ -41,7 +41,8 @@ async def run_operator(ctx: ContainerContext, network: Network) -> int:
                 log.info("watching the Installation %s", DEFAULT)
                 system = network.system_pod()
                 assert system is not None
-                await Reconciler(client, system, network.pod_cidrs, ctx.clock, log).run()
+                rules = network.control_plane().rules
+                await Reconciler(client, system, rules, network.pod_cidrs, ctx.clock, log).run()
         return 0
 
     try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.operator.core import status
 from podwire.agents.calico.operator.core.installation import completed, node_settings
@@ -17,7 +17,12 @@ from podwire.agents.calico.operator.core.kinds import (
     STORED_POOLS,
 )
 from podwire.agents.calico.operator.core.pools import pool_changes
-from podwire.agents.calico.operator.core.workloads import check_manifest, restored, workloads
+from podwire.agents.calico.operator.core.workloads import (
+    check_manifest,
+    permissions,
+    restored,
+    workloads,
+)
 from podwire.agents.calico.resources.supplied_pools import is_supplied
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
@@ -37,7 +42,7 @@ from podwire.emulator.kube.client.resource import (
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.calico.operator.core.installation import NodeSettings
     from podwire.agents.calico.operator.core.status import State
@@ -60,18 +65,20 @@ RETRY_S: Final = 5.0
 
 
 class Reconciler:
-    """``system`` describes calico-node, and ``ranges`` are the cluster's pod ranges."""
+    """``system`` describes calico-node, which needs ``rules``; ``ranges`` are the pod ranges."""
 
     def __init__(
         self,
         client: RestClient,
         system: SystemPod,
+        rules: Sequence[Mapping[str, Any]],
         ranges: Sequence[Prefix],
         clock: Clock,
         log: logging.Logger,
     ) -> None:
         self._client = client
         self._system = system
+        self._rules = rules
         self._ranges = ranges
         self._clock = clock
         self._log = log
@@ -165,11 +172,24 @@ class Reconciler:
             place = namespace_of(supplied), name_of(supplied)
             await self._client.delete(DAEMONSETS, *place, uid=uid_of(supplied))
         daemon_set = self._listers[DAEMONSETS].get(OPERATOR_NAMESPACE, self._system.name)
+        if daemon_set is None:
+            await self._grant_permissions()
         nodes = dig(daemon_set, "status", "desiredNumberScheduled") or 0
         objects = workloads(installation, settings, self._system, nodes)
         written = [(kind, await self._write(kind, wanted)) for kind, wanted in objects]
         running = (each for kind, each in written if kind in (DAEMONSETS, DEPLOYMENTS))
         return status.state_of(running, self._listers[PODS].list())
+
+    async def _grant_permissions(self) -> None:
+        """Create what is missing.  A cluster starts with both, so a denial need not matter."""
+        for kind, wanted in permissions(self._system, self._rules):
+            try:
+                await self._client.create(kind, wanted)
+            except ApiError as error:
+                if error.status == HTTPStatus.FORBIDDEN:
+                    self._log.debug("cannot create %s %s: %s", kind.kind, name_of(wanted), error)
+                elif not error.is_already_exists:
+                    raise
 
     async def _write(self, kind: Resource, wanted: Object) -> Object:
         """Create an object, or undo its edits, and return it as it is stored."""

@@ -25,6 +25,7 @@ from podwire.cluster.spec.plan import make_plan, preferred_range, underlay_warni
 from podwire.cluster.spec.request import Request
 from podwire.cluster.spec.shared_settings import DEFAULT_ETCD, SharedSettings
 from podwire.cluster.state.home import cluster_directory
+from podwire.cluster.state.settings_file import last_settings
 from podwire.cluster.state.stored import read_record
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.base.errors import UsageError
@@ -82,6 +83,8 @@ def given_settings(args: argparse.Namespace, text: str | None = None) -> tuple[s
         in_file = stated_text(text, "name")
         name = override or (DEFAULT_CLUSTER if in_file is None else in_file)
         check_cluster_name(name)
+        if not args.cluster and os.environ.get("PODWIRE_COMPOSE_SERVICE"):
+            _reject_renaming(name, args.file)
     return name, SharedSettings(
         args.file,
         text,
@@ -92,6 +95,13 @@ def given_settings(args: argparse.Namespace, text: str | None = None) -> tuple[s
         args.server,
         _shared_topology(topology_of(args, text)),
     )
+
+
+def _reject_renaming(name: str, path: str | None) -> None:
+    """Raise UsageError if the file has run as the cluster that Compose's other services use."""
+    former, named = (last_settings(cluster_directory(x)) for x in (DEFAULT_CLUSTER, name))
+    if named is None and former is not None and is_stored_file(path, former):
+        raise UsageError("name: a running cluster cannot be renamed")
 
 
 def is_stored_file(path: str | None, plane: SharedSettings) -> bool:

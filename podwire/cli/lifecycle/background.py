@@ -89,7 +89,8 @@ def run_detached(
             raise
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
         signals.run(until_usable())
-    print(next_steps(plan, lifetime, time.monotonic() - started_at), end="", flush=True)
+    took_s = time.monotonic() - started_at
+    print(next_steps(plan, lifetime, took_s, is_resumed=retention.is_resumed), end="", flush=True)
     warn_about_daemons(plan, nodes)
     return 0
 

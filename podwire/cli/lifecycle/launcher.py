@@ -258,7 +258,8 @@ def run_plan(
         nonlocal was_up
         was_up = True
         progress.finish()
-        print(next_steps(plan, lifetime, time.monotonic() - started_at))
+        took_s = time.monotonic() - started_at
+        print(next_steps(plan, lifetime, took_s, is_resumed=retention.is_resumed))
         print(f"Press Ctrl-C to stop the cluster{where}.", flush=True)
         # In a thread: a terminal that stops reading must not stop the cluster.
         arguments = (plan.log("supervisor").parent, going_down)

@@ -75,7 +75,9 @@ def _router_steps(plan: ClusterPlan, name: str) -> str:
     return "".join(f"  {step}\n" for step in steps)
 
 
-def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
+def next_steps(
+    plan: ClusterPlan, lifetime: Lifetime, took_s: float, *, is_resumed: bool = False
+) -> str:
     from podwire.cluster.client import kubectl_lookup
 
     name = f" --name {plan.spec.name}" if needs_name(plan.spec.name) else ""
@@ -95,7 +97,8 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     advice = kubectl_lookup.advice()
     kubectl = "kubectl" if advice is None else f"podwire kubectl{name}"
     installation = ""
-    for each in () if plan.spec.installs_network else plan.spec.possible_networks:
+    # If a resumed cluster still lacks its network, ``warn_about_daemons`` says so.
+    for each in () if plan.spec.installs_network or is_resumed else plan.spec.possible_networks:
         if each.manifest is not None:
             comment = f"or {each.name} instead" if installation else "makes the nodes Ready"
             installation += f"  {kubectl} apply -f {each.manifest.url}   # {comment}\n"

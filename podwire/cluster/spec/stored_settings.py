@@ -66,7 +66,8 @@ def settings_of_objects(spec: ClusterSpec) -> Settings:
     }
     for cidr in spec.service_cidrs:
         settings[f"serviceCIDR(IPv{cidr.version})"] = Setting(str(cidr), _SERVICES)
-    for network in spec.possible_networks:
+    # A refusal names the first conflict, which should be that of the network that runs.
+    for network in sorted(spec.possible_networks, key=lambda each: each.name != spec.network.name):
         for cidr in network.pod_cidrs:
             path = pod_range_path(network.name, cidr.version)
             settings[path] = Setting(str(cidr), network.stored_state)
@@ -138,6 +139,7 @@ def settings_under_supervisor(spec: ClusterSpec) -> Settings:
     if spec.spans_machines:
         planned["zones"] = spec.zones.names
     else:
+        planned["zones"] = {node.zone for node in spec.nodes}
         planned |= {"nodes": spec.nodes, "controlTraffic": (spec.emulates_control,)}
     return {
         "--listen": Setting((spec.spans_machines,), _PLANNED, leads=True),

@@ -10,7 +10,7 @@ import pytest
 
 from podwire.emulator.kube.client.resource import PODS
 from tests.support.cluster.network_manifests import MANIFESTS, RANGES, calico, flannel
-from tests.support.cluster.operator_manifests import operator
+from tests.support.cluster.operator_manifests import installation, operator
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -125,3 +125,16 @@ async def test_calicos_operator_selects_calico(podwire_cluster: Cluster) -> None
     await asyncio.sleep(A_WHILE_S)
     (finding,) = await cluster.diagnose()
     assert "Calico's operator has no Installation" in finding.cause
+
+
+async def test_the_operator_works_after_calicos_manifest_has_taken_its_role_along(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    for kind in ("clusterrolebinding", "clusterrole"):
+        await cluster.delete(f"{kind}/calico-node")
+    await cluster.apply(operator())
+    await cluster.wait("deployment/tigera-operator", namespace="tigera-operator")
+    await cluster.wait("crd/installations.operator.tigera.io")
+    await cluster.apply(installation({"cidr": RANGES["calico"]}))
+    await cluster.wait("deployment/coredns", namespace="kube-system", timeout=TIMEOUT_S)

@@ -16,6 +16,11 @@ _RULES = [
     ("operator.tigera.io", "*", [*_READ, "update", "delete"]),
     ("operator.tigera.io", "tigerastatuses", ["create"]),
     ("crd.projectcalico.org", "ippools", _READ),
+    (
+        "rbac.authorization.k8s.io",
+        "clusterroles clusterrolebindings",
+        ["create", "bind", "escalate"],
+    ),
     ("projectcalico.org", "ippools", ["create", "patch", "delete"]),
 ]
 

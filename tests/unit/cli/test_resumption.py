@@ -236,3 +236,13 @@ def test_a_network_that_returns_needs_its_earlier_range(plane: Plane) -> None:
     plane.start("range --network=flannel")
     with pytest.raises(UsageError, match=r"podCIDR cannot change from 192\.168"):
         plane.start("range --network=calico")
+
+
+def test_compose_keeps_the_name_of_its_cluster(
+    plane: Plane, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setenv("PODWIRE_COMPOSE_SERVICE", "controlplane")
+    before = plane.start("five")
+    Path("five").write_text("name: lab")
+    assert plane.start("five") == before
+    assert "cannot be renamed" in caplog.text

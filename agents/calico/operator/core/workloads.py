@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.operator.core.kinds import INSTALLATIONS
 from podwire.emulator.base.errors import UsageError
@@ -12,6 +12,8 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_NAMESPACE
 from podwire.emulator.kube.client.meta import owner_reference
 from podwire.emulator.kube.client.resource import (
+    CLUSTERROLEBINDINGS,
+    CLUSTERROLES,
     CONFIGMAPS,
     DAEMONSETS,
     DEPLOYMENTS,
@@ -21,6 +23,8 @@ from podwire.emulator.kube.client.resource import (
 from podwire.emulator.kube.counterfactuals import kubectl
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
     from podwire.agents.calico.operator.core.installation import NodeSettings
     from podwire.agents.node_base.core.system_pod import SystemPod
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -71,6 +75,22 @@ def workloads(
     for _, each in found:
         each["metadata"]["ownerReferences"] = [owner_reference(installation, INSTALLATIONS)]
     return found
+
+
+def permissions(
+    system: SystemPod, rules: Sequence[Mapping[str, Any]]
+) -> list[tuple[Resource, Object]]:
+    """Return the role and binding of the nodes' daemons, which deleting calico.yaml removes."""
+    group, name = "rbac.authorization.k8s.io", system.account
+    head = {"apiVersion": f"{group}/v1", "metadata": {"name": name}}
+    role = {**head, "kind": "ClusterRole", "rules": [{**rule} for rule in rules]}
+    binding = {
+        **head,
+        "kind": "ClusterRoleBinding",
+        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": name, "namespace": system.namespace}],
+    }
+    return [(CLUSTERROLES, role), (CLUSTERROLEBINDINGS, binding)]
 
 
 def typha_replicas(nodes: int) -> int:
