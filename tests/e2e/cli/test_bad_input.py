@@ -140,7 +140,7 @@ def test_a_home_that_cannot_be_written(nothing: Podwire, tmp_path: Path) -> None
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, home: Path) -> None:
     script = (
-        "import os, sys, podwire.cli.lifecycle.up, podwire.cli.lifecycle.down;"
+        "import glob, os, sys, podwire.cli.lifecycle.up, podwire.cli.lifecycle.down;"
         "from podwire.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )

@@ -72,6 +72,7 @@ def test_a_new_cluster_leaves_nothing_before_etcd_runs(tmp_path: Path, moment: s
 
 def test_a_new_cluster_is_kept_once_it_may_have_objects(tmp_path: Path) -> None:
     podwire = Podwire(tmp_path, f"int{os.getpid()}")
+    podwire.dns = True
     try:
         interrupt(podwire, "open node-0.log")
         assert "resumes with all its objects" in podwire.podwire("up", "--detach").out

@@ -158,7 +158,7 @@ def test_a_home_owned_by_another_user_gives_a_one_line_error(tmp_path: Path, ver
     (tmp_path / "theirs" / "pki").mkdir(parents=True)
     tmp_path.chmod(0o700)
     script = (
-        f"import locale, os, sys, {module_of(verb)};"
+        f"import glob, locale, os, sys, {module_of(verb)};"
         "from podwire.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )

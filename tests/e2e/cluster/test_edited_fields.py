@@ -75,10 +75,12 @@ class Separate(Supervised):
 
     def start(self, file: File) -> None:
         self._start_control_plane(file)
+        # An earlier node would start with the last run's settings, and then restart.
+        wait_for("the control plane is ready", functools.partial(self._is_ready, "plane"))
         machines = load_spec(json.dumps(file)).machines
         for name in (each.name for each in machines):
             self._terminals.role(name, "node", str(self.path), f"--name={name}")
-        for name in ("plane", *(each.name for each in machines)):
+        for name in (each.name for each in machines):
             wait_for(f"{name} is ready", functools.partial(self._is_ready, name))
 
     def _is_ready(self, name: str) -> bool:
@@ -134,7 +136,7 @@ CASES = [(x, y) for x in ("up", "separate") for y in FILES if (x, y) != ("separa
 
 
 @pytest.mark.thorough(
-    *(f"{x}-{y}" for x, y in CASES if (x, y) not in (("up", "calico"), ("separate", "flannel")))
+    *(f"{x}-{y}" for x, y in CASES if (x, y) not in (("up", "shared"), ("separate", "flannel")))
 )
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize(("launch", "group"), CASES)
