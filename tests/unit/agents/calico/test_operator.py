@@ -54,7 +54,7 @@ def test_each_field_of_a_pool_reaches_its_ip_pool() -> None:
 @pytest.mark.parametrize(
     ("obj", "error"),
     [
-        (installation({"cidr": "10.0.0.0/8"}), "not within .* --pod-cidr 10.0.0.0/8 "),
+        (installation({"cidr": "10.0.0.0/8"}), "not within .* the pod range 10.0.0.0/8, "),
         (installation({"cidr": V6}), "--ip-family dual"),
         (installation({"cidr": "10.0.0.0"}), r"CIDR \(10.0.0.0\) is invalid"),
         (installation({"cidr": 5}), r"CIDR \(5\) is invalid"),

@@ -253,6 +253,9 @@ async def test_the_client_moves_to_an_endpoint_that_answers() -> None:
         async with EtcdClient(endpoints, rng=random.Random(1)) as client:
             await client.put(b"where", b"first")
             await first.close()
+            # The two servers are no cluster, so the second one has another history.
+            with pytest.raises(EtcdError, match="data was replaced"):
+                await client.put(b"where", b"second")
             await client.put(b"where", b"second")
             async with EtcdClient([second.endpoint]) as direct:
                 assert (await direct.get(b"where")).kvs[0].value == b"second"
