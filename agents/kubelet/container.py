@@ -157,6 +157,8 @@ class Container:
     node_shell: Callable[..., ShellContext] | None = None
     # Records an Event about something that is not emulated.
     warn: Callable[[str], None] = lambda text: None
+    # The name of the ``ImageRule`` by which a test's program replaces its image, or "".
+    rule: str = ""
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     # Ctrl-C for its program, if that is a command of the shell.
     _interrupt: asyncio.Event = field(init=False, default_factory=asyncio.Event)

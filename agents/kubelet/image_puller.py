@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet import stand_ins
 from podwire.agents.kubelet.core import texts
+from podwire.agents.kubelet.replaced_images import replaced_image
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.control.program_annotations import outside_program
 from podwire.emulator.host.oci.core.references import (
     AUTO_STAND_IN,
     Reference,
@@ -53,6 +55,11 @@ async def pull_image(
     if node.config.system_image is not None and (own := node.config.system_image(pod, spec)):
         record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
         return own
+    if (program := outside_program(pod.obj, spec.name)) is not None and program.rule:
+        with contextlib.suppress(UsageError):  # the pull below reports an invalid name
+            replaced = replaced_image(spec)
+            record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
+            return replaced
     name = full_name(spec.image)
     present = _present_image(node, name)
     if spec.pull_policy == "Never" and present is None:

@@ -41,7 +41,7 @@ class PodSockets:
             await self._server.serve(call.params, self._node, reader, writer)
             return
         try:
-            container = self._container(call.param("pod", str))
+            container = self._container(call.param("pod", str), call.param("container", str, ""))
         except PodwireError as error:
             writer.write(frame(Kind.HEAD, {"errno": 0, "text": str(error)}))
             return
@@ -55,12 +55,13 @@ class PodSockets:
         finally:
             serving.cancel()
 
-    def _container(self, pod: str) -> Container:
+    def _container(self, pod: str, name: str) -> Container:
         kubelet = self._kubelet()
         worker = None if kubelet is None else kubelet.find(*pod.split("/", 1))
         if worker is None:
             raise PodwireError(f"pod {pod!r} is not running on this node")
-        container = next(iter(worker.containers.values()), None)
+        running = worker.containers
+        container = running.get(name) if name else next(iter(running.values()), None)
         if container is None:
             raise PodwireError(f"no container of pod {pod!r} is running")
         return container

@@ -28,11 +28,11 @@ from podwire.agents.kubelet.outside_container import OutsideContainer
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.pod_sandbox import PodSandbox
 from podwire.agents.kubelet.prober import Prober
+from podwire.agents.kubelet.replaced_images import mounts_of
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.termination import Stopper
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.host.control.program_annotations import HOST_PROGRAM, OUTSIDE_PROGRAM
-from podwire.emulator.kube.client.meta import annotations_of
+from podwire.emulator.host.control.program_annotations import outside_program
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.faults import CRASH, HANG
 from podwire.emulator.userland.shell.processes import Program
@@ -89,8 +89,8 @@ class PodWorker:
         self._fault = ""
         # With hostNetwork: the processes of ``podwire join`` that have a program in this pod.
         self.joiners: list[int] = []
-        # Set while the keeper of the pod's host program offers to start it.
-        self.make_host_container: Callable[..., Container] | None = None
+        # The host programs that their keepers offer to start, by container and rule.
+        self.host_offers: dict[tuple[str, str], Callable[..., Container]] = {}
 
     @property
     def sandbox(self) -> Sandbox | None:
@@ -148,13 +148,22 @@ class PodWorker:
 
     def set_program_ready(self, name: str, *, is_ready: bool) -> None:
         """Take the readiness of a container whose program runs outside the node."""
-        if self._is_outside(name):
+        program = outside_program(self.pod.obj, name)
+        if program is not None and not program.rule:
             self.record.container(name).awaits_program = not is_ready
             self._status.due.set()
 
-    def _is_outside(self, name: str) -> bool:
-        is_first = name == self.pod.containers[0].name
-        return is_first and annotations_of(self.pod.obj).get(OUTSIDE_PROGRAM) == "true"
+    def offer_host_program(self, name: str, rule: str, make: Callable[..., Container]) -> None:
+        """Use ``make`` for the next start of a container."""
+        self.host_offers[name, rule] = make
+        if rule:  # the backoff applies as to any other container
+            self._wake.set()
+        else:
+            self.end_backoff(name)
+
+    def mounts_of(self, container: Container) -> list[tuple[str, str, bool]]:
+        """Return the volumes that a container's program sees on the host."""
+        return mounts_of(container, self.pod.uid, self._node) if container.rule else []
 
     def update(self, pod: PodSpec) -> None:
         """Apply a new version of the Pod, and wake the worker."""
@@ -163,6 +172,7 @@ class PodWorker:
         before, self.pod = self.pod, pod
         self._starter.pod = pod
         self._follow_images(before)
+        self._follow_programs(before)
         self._status.update(pod)
         self._resync()
 
@@ -177,6 +187,15 @@ class PodWorker:
             if spec.name in self._tasks and not self._is_ending():
                 self._event("Normal", "Killing", texts.changed(spec.name), spec)
                 self._stop_one(spec.name, None)
+
+    def _follow_programs(self, before: PodSpec) -> None:
+        """Replace the containers that a test's program has taken over, or has left."""
+        images = {each.name: each.image for each in before.all_containers}
+        for spec in self.pod.all_containers:
+            old, new = (outside_program(each.obj, spec.name) for each in (before, self.pod))
+            if old != new and images.get(spec.name) == spec.image:
+                self.record.container(spec.name).change()
+                self.signal(spec.name, "KILL")  # no program may be left to handle SIGTERM
 
     def remove(self) -> None:
         """Stop immediately: the object was deleted from the API server."""
@@ -303,15 +322,17 @@ class PodWorker:
         """Start one container; returns False if that fails, with the reason in its record."""
         node, state, sandbox = self._node, self.record.container(spec.name), self.sandbox
         assert sandbox is not None, "a container starts in a sandbox"
-        annotations = annotations_of(self.pod.obj)
-        is_host_program = HOST_PROGRAM in annotations and spec.name == self.pod.containers[0].name
-        make: Callable[..., Container] = functools.partial(node.containers.make, self.pod)
-        if is_host_program:
-            if self.make_host_container is None:
-                return True  # the keeper's offer wakes the worker
-            make = functools.partial(self.make_host_container)
-        elif self._is_outside(spec.name):
-            make = functools.partial(OutsideContainer, node.config.on_pods_changed)
+        program = outside_program(self.pod.obj, spec.name)
+        make: Callable[..., Container]
+        if program is None:
+            make = functools.partial(node.containers.make, self.pod)
+        elif not program.is_host_program:
+            on_signal = node.config.on_pods_changed
+            make = functools.partial(OutsideContainer, on_signal, rule=program.rule)
+        elif (spec.name, program.rule) in self.host_offers:
+            make = self.host_offers[spec.name, program.rule]
+        else:
+            return True  # the keeper's offer wakes the worker
         container = await self._starter.start(spec, state, sandbox, make)
         if container is None:
             return False

@@ -374,7 +374,7 @@ class ClusterFaults(ClusterObjects):
                     nodes.add(each.machine)
         return [
             (replica, node in nodes)
-            for (namespace, pod, node), replica in self._served.items()
+            for (namespace, pod, node, _), replica in self._served.items()
             if (namespace, pod) in pods or node in nodes
         ]
 

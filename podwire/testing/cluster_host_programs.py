@@ -26,11 +26,15 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.processes import RealTime
 from podwire.testing.blocks import block, check_switches
 from podwire.testing.cluster_objects import TIMEOUT_S
-from podwire.testing.cluster_programs import ClusterPrograms
+from podwire.testing.cluster_programs import DEFAULT_NAMESPACE, ClusterPrograms
+from podwire.testing.images.block import check_name
+from podwire.testing.images.kept import KeptProgram
+from podwire.testing.images.pods import port_of, restarts_after_error
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.calls import bind_call
+from podwire.testing.serving.followed_containers import FollowedContainers
 from podwire.testing.serving.host_health import HostProgram, HostRecord, showing_output
 from podwire.testing.serving.host_replicas import (
     REPLICA_LABEL,
@@ -39,15 +43,17 @@ from podwire.testing.serving.host_replicas import (
     replica_service,
 )
 from podwire.testing.serving.manifests import spreading
+from podwire.testing.serving.network.processes import program_names
 from podwire.testing.serving.process import check_startup_timeout
 from podwire.testing.watches import all_of, time_limit
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.testing.images.block import ImageBlock
     from podwire.testing.serving.host_replicas import Replica
 
 
@@ -94,6 +100,20 @@ class ClusterHostPrograms(ClusterPrograms):
     @overload
     def run(
         self,
+        argv: Sequence[str],
+        *,
+        image: str,
+        container: str = "",
+        port: int | None = None,
+        namespace: str = DEFAULT_NAMESPACE,
+        may_fail: int | tuple[int, ...] = (),
+        allow_programs: Sequence[str] = (),
+        **options: Any,
+    ) -> AbstractAsyncContextManager[None]: ...
+
+    @overload
+    def run(
+        self,
         argv: Sequence[str] | Callable[[Replica], Sequence[str]],
         *,
         name: str,
@@ -135,19 +155,22 @@ class ClusterHostPrograms(ClusterPrograms):
         self,
         argv: Sequence[str] | Callable[[Replica], Sequence[str]],
         *,
-        name: str,
+        name: str = "",
+        image: str = "",
+        container: str = "",
         port: int | None = None,
         ports: Sequence[int] = (),
         node: str = "",
-        namespace: str = "default",
+        namespace: str = DEFAULT_NAMESPACE,
         service_account: str = "",
         replicas: int | None = None,
         ready: Callable[[Replica], Awaitable[object]] | None = None,
         restart: bool = False,
         startup_timeout: float | None = None,
         may_fail: int | tuple[int, ...] = (),
+        allow_programs: Sequence[str] = (),
         **options: Any,
-    ) -> AsyncGenerator[asyncio.subprocess.Process | dict[str, asyncio.subprocess.Process]]:
+    ) -> AsyncGenerator[asyncio.subprocess.Process | dict[str, asyncio.subprocess.Process] | None]:
         """Run a host command as a pod during an ``async with`` block.
 
         ``argv`` is the command and its arguments.  ``name``, ``node`` and ``namespace`` are the
@@ -157,9 +180,13 @@ class ClusterHostPrograms(ClusterPrograms):
         ``service_account``.  ``options`` are passed to ``asyncio.create_subprocess_exec``, for
         example ``cwd``, ``env`` and ``stdout``; ``logs`` shows the output in any case.
 
-        The block receives an ``asyncio.subprocess.Process``, which represents all runs of the
-        command: faults restart the command behind it.  It exits with the command's exit code when
-        the command exits by itself, and is terminated when the block exits.
+        With ``image`` and ``container``, it replaces the command of your own manifests' containers,
+        as for ``serve``, and the block receives None.  Probes and hooks can run the host's programs
+        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.
+
+        Otherwise, the block receives an ``asyncio.subprocess.Process``, which represents all runs
+        of the command: faults restart the command behind it.  It exits with the command's exit code
+        when the command exits by itself, and is terminated when the block exits.
 
         With ``replicas``, the pods are ``NAME-0``, ``NAME-1`` and so on, each with a Service of its
         name.  They start concurrently, and the block receives their processes by name.  ``argv``
@@ -183,7 +210,24 @@ class ClusterHostPrograms(ClusterPrograms):
         check_switches(restart=restart)
         check_startup_timeout(startup_timeout)
         expected = Expected.of(may_fail, "run")
-        names = replica_names(name, replicas)
+        if image:
+            described = {
+                "name": name,
+                "ports": ports,
+                "node": node,
+                "service_account": service_account,
+                "replicas": replicas is not None,
+                "ready": ready,
+                "restart": restart,
+                "startup_timeout": startup_timeout,
+            }
+            image_block = self._image_block("run", image, container, namespace, port, described)
+            allowed = sorted(program_names(allow_programs))
+            async with self._run_in_image(image_block, argv, port, expected, allowed, options):
+                yield None
+            return
+        check_name("run", name, container=container, allow_programs=allow_programs)
+        names, namespace = replica_names(name, replicas), str(namespace)
         async with contextlib.AsyncExitStack() as stack:
             root = stack.enter_context(tempfile.TemporaryDirectory(prefix="podwire-run-"))
             watch = stack.enter_context(self._supervision.watching("run", expected))
@@ -226,6 +270,47 @@ class ClusterHostPrograms(ClusterPrograms):
                 program.pod.name: program.handle for program in programs
             }
             yield processes if replicas else processes[name]
+
+    @contextlib.asynccontextmanager
+    async def _run_in_image(
+        self,
+        block: ImageBlock,
+        argv: Any,
+        port: int | None,
+        expected: Expected,
+        allowed: Sequence[str],
+        options: Mapping[str, Any],
+    ) -> AsyncGenerator[None]:
+        """Run a command in the containers that a block selects, now and later."""
+        host_programs.check_command(argv, options)
+
+        def create(pod: Object, container: str) -> KeptProgram:
+            namespace, name, uid = namespace_of(pod), name_of(pod), pod["metadata"]["uid"]
+            kept = Pod(
+                self.name,
+                namespace,
+                name,
+                uid,
+                container=container,
+                rule=block.rule.name,
+                programs=allowed,
+            )
+            place = namespace, name, pod["spec"]["nodeName"], container
+            network = self._machines.network(self._api.client, *place)
+            run_log, listening = Path(root, f"{uid}.{container}"), port_of(pod, container, port)
+            program = KeptProgram(kept, argv, options, run_log, network, listening)
+            program.record.will_restart = restarts_after_error(pod, container)
+            return program
+
+        async with contextlib.AsyncExitStack() as stack:
+            root = stack.enter_context(tempfile.TemporaryDirectory(prefix="podwire-run-"))
+            watch = stack.enter_context(self._supervision.watching("run", expected))
+            await self._apply_image_block(stack, block)
+            containers = FollowedContainers(create, lambda _: None, watch)
+            stack.push_async_callback(containers.close)
+            self._follow_image_block(block, containers)
+            await stack.enter_async_context(self._supervision.running(watch, self._last_output))
+            yield
 
     async def _expose(
         self,

@@ -15,6 +15,7 @@ from podwire.testing.backends.processes import Processes, RealTime, run_blocking
 from podwire.testing.connection import Connection
 from podwire.testing.event_loop import running_loop
 from podwire.testing.given_file import GivenFile
+from podwire.testing.images.blocks import ImageBlocks
 from podwire.testing.journal import Journal, is_failure
 from podwire.testing.observer import current_observer
 from podwire.testing.search.plan import ChaosPlan
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from podwire.testing.known_exits import KnownExits
     from podwire.testing.objects import Objects
     from podwire.testing.serving.host_health import HostProgram
-    from podwire.testing.serving.replica import Replica
+    from podwire.testing.serving.replica import Place, Replica
 
 
 class ClusterLifecycle:
@@ -77,10 +78,11 @@ class ClusterLifecycle:
         self._journal = Journal(self._supervision.faults)
         # The host names and Kubernetes names of the nodes that ``remove_node`` was called for.
         self._removed_nodes: set[str] = set()
-        # The programs of the open ``serve`` blocks, by namespace, pod and node.
-        self._served: dict[tuple[str, str, str], Replica] = {}
+        # The programs of the open ``serve`` blocks.
+        self._served: dict[Place, Replica] = {}
         # The programs of the open ``run`` blocks.
         self._host_programs: list[HostProgram] = []
+        self._image_blocks = ImageBlocks()
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
@@ -88,6 +90,7 @@ class ClusterLifecycle:
         self._is_stopping = False
         # A replay starts the cluster again, and must wait for its DNS as the first start did.
         self._dns_answers = self._has_awaited_dns = False
+        self._image_blocks = ImageBlocks()
         self._supervision = Supervision()  # its pods get the same UIDs and times again
         self._journal.periods = self._supervision.faults
         await self._machines.start()
@@ -184,6 +187,7 @@ class ClusterLifecycle:
     def _share_programs(self, other: ClusterLifecycle) -> None:
         """Let faults know the programs of another object that is attached to the same cluster."""
         self._served, self._host_programs = other._served, other._host_programs
+        self._image_blocks = other._image_blocks
         self._supervision.share(other._supervision)
         self._journal.periods = self._supervision.faults
 

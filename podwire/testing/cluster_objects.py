@@ -23,6 +23,7 @@ from podwire.testing.conditions import (
     parse_condition,
     why_unreachable,
 )
+from podwire.testing.images.readiness import ReadinessWait, asks_for_readiness
 from podwire.testing.known_exits import Awareness
 from podwire.testing.objects import read_manifest
 from podwire.testing.watches import time_limit, until, until_served
@@ -159,9 +160,27 @@ class ClusterObjects(ClusterLifecycle):
         Raises ``TimeoutError`` after ``timeout`` seconds, with the last status and warning of the
         object and of a pod that it waits for, and ``UsageError`` for an unknown kind or condition.
         If the object can no longer meet the condition, such as a failed Job or pod, the error is
-        raised immediately, with the reason; it is then also a ``PodwireError``.
+        raised immediately, with the reason; it is then also a ``PodwireError``.  That includes a
+        pod whose image is neither built in, real nor replaced by a program.
         """
-        return await self._wait(name, condition, namespace, timeout, is_by_test=True)
+        if not asks_for_readiness(condition):
+            return await self._wait(name, condition, namespace, timeout, is_by_test=True)
+        read = functools.partial(self._find_named, name, namespace)
+        readiness = ReadinessWait(self._machines, self._api, self._image_blocks, namespace, read)
+        loop = asyncio.get_running_loop()
+        began_at = loop.time()
+        async with readiness.ending_early(f"{name}: will never be {condition}"):
+            found = await self._wait(name, condition, namespace, timeout, is_by_test=True)
+            if found is not None and self._image_blocks.open:
+                left_s = began_at + timeout - loop.time()
+                missing = f"{name}: not serving within {timeout:g} s"
+                await readiness.until_serving(
+                    found, missing, left_s, needs_all=condition == "ready"
+                )
+        return found
+
+    async def _find_named(self, name: str, namespace: str) -> Object:
+        return await self._api.client.get(*await self._resolve(name, namespace))
 
     async def _wait(
         self,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import aiohttp
 
@@ -31,6 +31,8 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.chosen_network import ChosenNetwork
 from podwire.testing.blocks import block
 from podwire.testing.cluster_objects import TIMEOUT_S, ClusterObjects
+from podwire.testing.images.block import check_name, reject_with_image
+from podwire.testing.images.pods import port_of
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.serving.call_pods import CallPods, locate
 from podwire.testing.serving.calls import bind_call, call_in_pod
@@ -49,7 +51,7 @@ from podwire.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
     import httpx
 
@@ -57,10 +59,14 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.testing.history.recorder import History
+    from podwire.testing.images.block import ImageBlock
+    from podwire.testing.serving.followed_containers import FollowedContainers
     from podwire.testing.serving.programs import Program
+    from podwire.testing.serving.supervision import Watch
 
 
 RUNNING: Final = "jsonpath={.status.phase}=Running"
+GRACE_PERIOD_S: Final = 30
 
 
 class _DefaultName(str):
@@ -70,6 +76,15 @@ class _DefaultName(str):
 
 
 DEFAULT_CLIENT: Final[str] = _DefaultName("client")
+DEFAULT_NAMESPACE: Final[str] = _DefaultName("default")
+
+
+class _Served(NamedTuple):
+    """The code of a ``serve`` block; ``create`` takes a port, a pod and a container."""
+
+    program: Program
+    create: Callable[[int | None, Object, str], Replica]
+    watch: Watch
 
 
 class ClusterPrograms(ClusterObjects):
@@ -81,14 +96,16 @@ class ClusterPrograms(ClusterObjects):
         self,
         program: Program,
         *,
-        name: str,
+        name: str = "",
+        image: str = "",
+        container: str = "",
         port: int | None = None,
         node: str = "",
-        namespace: str = "default",
+        namespace: str = DEFAULT_NAMESPACE,
         tls: ssl.SSLContext | None = None,
         replicas: int | None = None,
         kind: Literal["Pod", "Deployment", "StatefulSet"] = "Pod",
-        grace_period: int = 30,
+        grace_period: int = GRACE_PERIOD_S,
         pre_stop: int = 0,
         service_account: str = "",
         startup_timeout: float | None = None,
@@ -102,11 +119,17 @@ class ClusterPrograms(ClusterObjects):
         returns one of these, listens on ``port`` itself, or is a worker without a ``port``.  The
         code runs in this process, and stops, freezes and restarts with its pod.
 
-        ``name`` names both the pod and the Service in ``namespace``, and ``port`` is the Service's
-        port.  The Service is created unless it exists.  With ``replicas``, the pods are ``NAME-0``,
-        ``NAME-1`` and so on, spread over the nodes.  ``node`` pins the pods to a node; by default
-        the scheduler chooses.  ``tls`` is a server-side ``ssl.SSLContext``, which webhooks and
-        extension API servers need.
+        With ``image``, such as ``"shop"`` or ``"shop:v2"``, the code runs in every container of
+        that image, in any registry, and your own manifests supply all else.  ``container``
+        (``NAME`` or ``WORKLOAD/NAME``) and ``namespace`` narrow that down.  An application listens
+        on its container's first port, or on ``port``; 0 means none.  The block starts immediately,
+        and raises ``UsageError`` at its end if no pod has used the code.
+
+        Otherwise, ``name`` names both the pod and the Service in ``namespace``, and ``port`` is the
+        Service's port.  The Service is created unless it exists.  With ``replicas``, the pods are
+        ``NAME-0``, ``NAME-1`` and so on, spread over the nodes.  ``node`` pins the pods to a node;
+        by default the scheduler chooses.  ``tls`` is a server-side ``ssl.SSLContext``, which
+        webhooks and extension API servers need.
 
         With another ``kind``, that workload creates and replaces the pods.  A deleted pod gets
         SIGTERM after ``pre_stop`` seconds, and SIGKILL after ``grace_period`` seconds.  The code
@@ -123,52 +146,130 @@ class ClusterPrograms(ClusterObjects):
         reachable within 30 seconds, or if a function neither returns nor listens within
         ``startup_timeout`` seconds: by default 15 minutes, or 3 hours in virtual time.
         """
-        client = self._api.client
-        wanted = Manifests(
-            kind, name, namespace, port, replicas, grace_period, pre_stop, service_account
-        )
         expected = Expected.of(may_fail, "serve")
         allowed = program_names(allow_programs)
         check_startup_timeout(startup_timeout)
-        check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
-        if service_account and kind != "Pod":  # only its controller would see the error
-            async with advised(self._api, namespace):
-                await client.get(SERVICEACCOUNTS, namespace, service_account)
-        async with contextlib.AsyncExitStack() as stack:
-            watch = stack.enter_context(self._supervision.watching("serve", expected))
-            stack.callback(self._chaos.teardown.end)
-            await self._check_name_is_free(name, namespace)
-            service = await self._service_for(stack, wanted)
-            spec = {} if service is None else service["spec"]
-            labels = spec.get("selector") or {LABEL: name}
-            objects = wanted.objects(labels, await self._prepare_pod(node))
-            pods, later = await self._create_pods(stack, objects)
-            # Peers look each other up when they start, and DNS would cache a missing name.
-            for pod in pods if spec.get("publishNotReadyAddresses") else ():
-                await self._until_forwarded(name, namespace, pod["metadata"]["name"], pod_ips(pod))
-            listening = target_port(service, port) if service and port else None, tls
-            create = functools.partial(
-                Replica,
+
+        def create(listening: int | None, pod: Object, in_container: str) -> Replica:
+            return Replica(
                 program,
-                listening,
+                (listening, tls),
                 self._machines,
-                client,
+                self._api.client,
+                pod,
+                in_container,
                 startup_timeout_s=startup_timeout,
                 allowed_programs=allowed,
             )
-            stack.enter_context(intercepting(client.config.server))
-            served = Replicas(program, create, self._served, watch)
-            await stack.enter_async_context(served.running(pods, later))
-            for pod in pods:
-                own = pod["metadata"]["name"]
-                if port is None or later is not None:
-                    await self.wait(f"pod/{own}", namespace=namespace)
-                if port is not None:
-                    await self._until_forwarded(name, namespace, own, pod_ips(pod))
-                    served.check_servable()
+
+        if image:
+            described = {
+                "name": name,
+                "node": node,
+                "replicas": replicas is not None,
+                "kind": kind != "Pod",
+                "grace_period": grace_period != GRACE_PERIOD_S,
+                "pre_stop": pre_stop,
+                "service_account": service_account,
+            }
+            image_block = self._image_block("serve", image, container, namespace, port, described)
+            check_program(program, 1 if port is None else port or None, overlaps=True)
+            start = functools.partial(self._serve_in_image, image_block, port)
+        else:
+            check_name("serve", name, container=container)
+            wanted = Manifests(
+                kind, name, str(namespace), port, replicas, grace_period, pre_stop, service_account
+            )
+            check_program(program, port, overlaps=(replicas or 1) > 1 or kind == "Deployment")
+            if service_account and kind != "Pod":  # only its controller would see the error
+                async with advised(self._api, namespace):
+                    await self._api.client.get(SERVICEACCOUNTS, namespace, service_account)
+            start = functools.partial(self._serve_in_new_pods, wanted, node)
+        async with contextlib.AsyncExitStack() as stack:
+            watch = stack.enter_context(self._supervision.watching("serve", expected))
+            stack.callback(self._chaos.teardown.end)
+            await start(stack, _Served(program, create, watch))
             await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             stack.callback(self._chaos.teardown.begin)
             yield
+
+    async def _serve_in_new_pods(
+        self, wanted: Manifests, node: str, stack: contextlib.AsyncExitStack, code: _Served
+    ) -> None:
+        """Create the Service and the pods, and wait until all nodes reach the code."""
+        name, namespace, port = wanted.name, wanted.namespace, wanted.port
+        await self._check_name_is_free(name, namespace)
+        service = await self._service_for(stack, wanted)
+        spec = {} if service is None else service["spec"]
+        labels = spec.get("selector") or {LABEL: name}
+        objects = wanted.objects(labels, await self._prepare_pod(node))
+        pods, later = await self._create_pods(stack, objects)
+        # Peers look each other up when they start, and DNS would cache a missing name.
+        for pod in pods if spec.get("publishNotReadyAddresses") else ():
+            await self._until_forwarded(name, namespace, pod["metadata"]["name"], pod_ips(pod))
+        listening = target_port(service, port) if service and port else None
+        served = await self._start_replicas(stack, code, pods, lambda *_: listening)
+        if later is not None:
+            served.containers.follow(later, lambda pod: [""] if is_running(pod) else [])
+        for pod in pods:
+            own = pod["metadata"]["name"]
+            if port is None or later is not None:
+                await self.wait(f"pod/{own}", namespace=namespace)
+            if port is not None:
+                await self._until_forwarded(name, namespace, own, pod_ips(pod))
+                served.check_servable()
+
+    async def _serve_in_image(
+        self, block: ImageBlock, port: int | None, stack: contextlib.AsyncExitStack, code: _Served
+    ) -> None:
+        """Run the code in the containers that the block selects, now and later."""
+        await self._apply_image_block(stack, block)
+        served = await self._start_replicas(stack, code, [], functools.partial(port_of, given=port))
+        self._follow_image_block(block, served.containers)
+
+    async def _start_replicas(
+        self,
+        stack: contextlib.AsyncExitStack,
+        code: _Served,
+        pods: Sequence[Object],
+        port_in: Callable[[Object, str], int | None],
+    ) -> Replicas:
+        def create(pod: Object, container: str) -> Replica:
+            return code.create(port_in(pod, container), pod, container)
+
+        stack.enter_context(intercepting(self._api.client.config.server))
+        served = Replicas(code.program, create, self._served, code.watch)
+        await stack.enter_async_context(served.running(pods))
+        return served
+
+    def _image_block(
+        self,
+        method: str,
+        image: str,
+        container: str,
+        namespace: str,
+        port: int | None,
+        described: Mapping[str, object],
+    ) -> ImageBlock:
+        """Check the arguments; ``described`` has those that describe a pod, and must be false."""
+        reject_with_image(method, described, port)
+        # In an attached cluster, the other namespaces may be those of other people.
+        is_everywhere = namespace is DEFAULT_NAMESPACE and not self._machines.run_id
+        scope = "" if is_everywhere else str(namespace)
+        return self._image_blocks.create(self._machines, method, image, container, scope)
+
+    async def _apply_image_block(self, stack: contextlib.AsyncExitStack, block: ImageBlock) -> None:
+        await self._let_dns_start()
+        await stack.enter_async_context(
+            self._image_blocks.applied(
+                block, self._machines, self._api.client, self._skips_deletion
+            )
+        )
+
+    def _follow_image_block(self, block: ImageBlock, containers: FollowedContainers[Any]) -> None:
+        block.programs = containers.programs
+        pods = Informer(self._api.client, PODS, namespace=block.rule.namespace)
+        containers.follow(pods, block.select)
 
     async def _last_output(self, namespace: str, pod: str) -> str:
         return await last_output(self._machines, self._api.client, namespace, pod)
@@ -526,8 +627,11 @@ class ClusterPrograms(ClusterObjects):
                 await self._api.client.get(NODES, "", node)  # raises if there is none
         return node
 
+    def _skips_deletion(self) -> bool:
+        return self._is_stopping or self._chaos.skips_deletion()
+
     async def _remove(self, resource: Resource, namespace: str, name: str) -> None:
-        if self._is_stopping or self._chaos.skips_deletion():
+        if self._skips_deletion():
             return
         with contextlib.suppress(ApiError):
             await self._api.client.delete(resource, namespace, name, grace_period_s=0)

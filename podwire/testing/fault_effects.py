@@ -90,7 +90,7 @@ class EffectCheck:
         await self._end_watch()
         effects.duration_s = cluster_time() - effects.began_at
         effects.has_programs |= self._has_programs()
-        effects.served = {f"{namespace}/{pod}" for namespace, pod, _ in self._cluster._served}
+        effects.served = {f"{namespace}/{pod}" for namespace, pod, *_ in self._cluster._served}
         # Most faults have a plain effect, and need no further requests.  Without a response to
         # these, as from a cluster that has stopped, nothing is known.
         if describe_miss(effects, self._status):
@@ -122,4 +122,5 @@ class EffectCheck:
 
     def _has_programs(self) -> bool:
         cluster = self._cluster
-        return bool(cluster._served or cluster._host_programs or cluster._chaos.client_pods)
+        programs = cluster._served or cluster._host_programs or cluster._image_blocks.open
+        return bool(programs or cluster._chaos.client_pods)

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-    from podwire.testing.serving.replica import Replica
+    from podwire.testing.serving.replica import Place, Replica
 
-    Served = Mapping[tuple[str, str, str], Replica]
+    Served = Mapping[Place, Replica]
 
 # Pods that a message names.
 MAX_NAMED: Final = 3
@@ -45,7 +45,7 @@ def stopped_replicas(served: Served) -> list[Replica]:
 def explain(replicas: Sequence[Replica]) -> str:
     """Return the problem of the programs on the first one's loop, and its remedy."""
     loop = replicas[0]._loop
-    names = [f"pod/{each.place[1]}" for each in replicas if each._loop is loop]
+    names = [f"pod/{each.place.pod}" for each in replicas if each._loop is loop]
     more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
     observer = current_observer()
     remedy = None if observer is None else observer.remedy_for(loop)
@@ -93,6 +93,6 @@ class CheckedConnector(StackConnector):
             services = (await self._api.list(SERVICES, namespace)).items
             names = pods_behind(address, pods, services)
             hit = [each for each in stopped if each.place[0] == namespace]
-            hit = [each for each in hit if each.place[1] in names]
-            if hit and names == {each.place[1] for each in hit}:
+            hit = [each for each in hit if each.place.pod in names]
+            if hit and names == {each.place.pod for each in hit}:
                 raise UsageError(explain(hit))

@@ -12,7 +12,9 @@ from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
 from podwire.agents.apiserver.admission.core.request import GROUP, AdmissionRequest, attributes
 from podwire.agents.apiserver.admission.core.typed import Types
 from podwire.agents.apiserver.definitions import shapes, with_types
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.host.control import image_rules
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.lifecycle import complete_create
@@ -93,7 +95,14 @@ class AdmissionControl:
         for directory in (MUTATING, VALIDATING, BINDINGS, MUTATING_BINDINGS):
             if self._cache.bucket(directory).entries:
                 return True
+        if resource.group_resource == "pods" and self._image_rules() is not None:
+            return True
         return self._is_secured(resource, namespace)
+
+    def _image_rules(self) -> Object | None:
+        key = f"{image_rules.RULES_NAMESPACE}/{image_rules.RULES_NAME}"
+        entry = self._cache.bucket("configmaps").entries.get(key)
+        return None if entry is None else entry.obj
 
     def _is_secured(self, resource: ResourceType, namespace: str) -> bool:
         """Return whether Pod Security Standards apply to a resource."""
@@ -206,7 +215,25 @@ class AdmissionControl:
         return new
 
     async def mutate(self, request: AdmissionRequest) -> Object | None:
-        """Apply mutating policies, then webhooks; return None if the object is unchanged."""
+        """Run the mutating plug-ins; return None if the object is unchanged."""
+        patched = await self._mutate_as_configured(request)
+        # Last, because a webhook may inject a container or change an image.
+        return self._replace_images(request, patched or request.obj) or patched
+
+    def _replace_images(self, request: AdmissionRequest, pod: Object | None) -> Object | None:
+        """Mark the containers in which a test's programs run."""
+        stored = self._image_rules()
+        is_pod = request.resource.group_resource == "pods" and not request.subresource
+        if stored is None or pod is None or not is_pod or not dig(pod, "spec", "containers"):
+            return None
+        try:
+            rules = image_rules.decode_rules(stored.get("data") or {})
+        except UsageError as error:
+            raise errors.forbidden("pods", "", request.name, str(error)) from None
+        return image_rules.with_rules(pod, rules)
+
+    async def _mutate_as_configured(self, request: AdmissionRequest) -> Object | None:
+        """Apply mutating policies, then webhooks."""
         has_policies, has_hooks = self._has(MUTATING_BINDINGS), self._has(MUTATING)
         if request.is_exempt or not (has_policies or has_hooks):
             return None

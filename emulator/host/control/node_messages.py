@@ -304,6 +304,31 @@ class FaultMessage(TypedDict, total=False):
 ContainerState = Literal["running", "frozen", "exited"]
 
 
+class FollowedContainer(TypedDict):
+    """Names a container; ``pod`` is ``NAMESPACE/NAME``.
+
+    With a ``uid``, a later pod of the same name counts as its deletion.  ``container`` is empty for
+    the first one.  With a ``rule``, only the runs that belong to that ``ImageRule`` count.
+    """
+
+    pod: str
+    uid: str
+    container: str
+    rule: str
+
+
+class ContainerEnvironment(TypedDict):
+    """What a container provides to a program that runs outside the node."""
+
+    hostname: str
+    variables: dict[str, str]
+    # The files of its service account by name, and its resolv.conf and hosts file by path.
+    account: dict[str, str]
+    resolver_files: dict[str, str]
+    # The fields of a ``Mount`` for each volume.
+    mounts: list[tuple[str, str, bool]]
+
+
 class ContainerReport(TypedDict):
     """The state of a container; ``container`` identifies its run, and is "" between runs."""
 
@@ -311,11 +336,8 @@ class ContainerReport(TypedDict):
     container: str
     # How often the run has received SIGTERM.
     signals: int
-    # Only in a run's first report: its Kubernetes variables, and the files of its service account.
-    variables: NotRequired[dict[str, str]]
-    account: NotRequired[dict[str, str]]
-    # Also the text of its /etc/resolv.conf and /etc/hosts, by path.
-    resolver_files: NotRequired[dict[str, str]]
+    # Only in a run's first report.
+    environment: NotRequired[ContainerEnvironment]
 
 
 class TcpEnd(TypedDict):

@@ -20,6 +20,8 @@ from podwire.emulator.host.linux import calls, overlays
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from podwire.emulator.host.mounts import Mount
+
 # Libraries ask these daemons for names over unix sockets, which no network namespace stops: they
 # would answer with the host's.
 NAME_SERVICES: Final = ("/run/systemd/resolve", "/run/nscd", "/run/avahi-daemon")
@@ -52,6 +54,7 @@ class Joined(NamedTuple):
     account: Mapping[str, bytes] | None = None
     # The program may change the network's routes, as root of its user namespace.
     is_administrator: bool = False
+    mounts: Sequence[Mount] = ()
 
 
 class ProgramEnd(NamedTuple):
@@ -209,6 +212,7 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
     calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
     socket.sethostname(place.hostname)
     _replace_files(place.files)
+    overlays.add_mounts(place.mounts)
     if place.account is not None:
         overlays.add_directory(SERVICE_ACCOUNT, place.account)
         overlays.hide(os.path.join(env.get("HOME") or os.path.expanduser("~"), ".kube/config"))

@@ -14,7 +14,12 @@ from podwire.emulator.host.control.program_annotations import OUTSIDE_PROGRAM
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
-    from podwire.emulator.host.control.node_messages import ContainerReport, ContainerState
+    from podwire.emulator.host.control.node_messages import (
+        ContainerEnvironment,
+        ContainerReport,
+        ContainerState,
+        FollowedContainer,
+    )
     from podwire.emulator.host.control.transport import Connector
 
 __all__ = ["OUTSIDE_PROGRAM", "ContainerFollower"]
@@ -25,34 +30,28 @@ MAX_UNSENT_LOG: Final = 64 * 1024
 
 
 class ContainerFollower:
-    """Calls ``on_state`` for each change of a pod's first container, whatever its cause.
+    """Calls ``on_state`` for each change of a container, whatever its cause.
 
     The first call has the current state, and "exited" always separates two runs.  A fault waits up
     to two seconds for ``on_state`` to return.  ``address`` is the node's control address.
-    With the ``uid`` of a pod that runs, a later pod of the same name counts as its deletion.
     """
 
     def __init__(
         self,
         address: str,
         connector: Connector,
-        namespace: str,
-        pod: str,
+        followed: FollowedContainer,
         on_state: Callable[[ContainerState], Awaitable[None]],
-        uid: str = "",
         on_sigterm: Callable[[], None] = lambda: None,
     ) -> None:
         # Of the current run; see ``ContainerReport``.
         self.signals = 0
-        self.variables: dict[str, str] = {}
-        self.account: dict[str, str] = {}
-        self.resolver_files: dict[str, str] = {}
-        self._uid, self._on_sigterm = uid, on_sigterm
+        self.environment: ContainerEnvironment | None = None
+        self._followed, self._on_sigterm = followed, on_sigterm
         self._address, self._connector = address, connector
-        self._pod = f"{namespace}/{pod}"
         self._on_state = on_state
         self._report: ContainerReport | None = None
-        self._has_existed = bool(uid)
+        self._has_existed = bool(followed["uid"])
         # The newest message of each kind that has not been sent.
         self._unsent: dict[str, dict[str, Any]] = {}
         self._has_unsent = asyncio.Event()
@@ -89,9 +88,7 @@ class ContainerFollower:
                 before = self._report
                 if before and report["container"] not in ("", before["container"]):
                     await self._change({"state": "exited", "container": "", "signals": 0})
-                if "account" in report:
-                    self.variables, self.account = report.pop("variables"), report.pop("account")
-                    self.resolver_files = report.pop("resolver_files")
+                self.environment = report.pop("environment", self.environment)
                 await self._change(report)
                 self._has_existed |= bool(report["container"])
                 self._unsent["acknowledged"] = {"acknowledged": report}
@@ -111,7 +108,7 @@ class ContainerFollower:
                 async with (
                     NodeClient(self._address, self._connector) as node,
                     contextlib.aclosing(
-                        node.follow_container(self._pod, self._has_existed, self._feed(), self._uid)
+                        node.follow_container(self._followed, self._has_existed, self._feed())
                     ) as reports,
                 ):
                     async for report in reports:

@@ -32,6 +32,7 @@ from podwire.emulator.host.linux.program import Joined
 if TYPE_CHECKING:
     from collections.abc import Collection
 
+    from podwire.cluster.client.program_pods import Pod
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # Control sockets of other processes than nodes.
@@ -48,13 +49,16 @@ MAX_REQUESTS: Final = 256
 class Connection:
     """The connection of one joined program to its node."""
 
-    def __init__(self, path: Path, pod: str, *, owns: bool, keeps: str = "") -> None:
-        """``keeps`` is the UID of the pod, if the caller runs the program of its container."""
+    def __init__(self, path: Path, pod: str, keeps: Pod | None = None) -> None:
+        """``keeps`` is the same pod, if the caller runs the program of one of its containers."""
         self.path = path
         self.node = path.name.removesuffix(CONTROL_SUFFIX)
         self._sending = threading.Lock()
         self._socket = socket.socket(socket.AF_UNIX)
-        request = {"pod": pod, "owns": owns, "keeps": keeps}
+        request: dict[str, object] = {"pod": pod}
+        if keeps is not None:
+            request |= {"owns": keeps.owns, "keeps": keeps.uid}
+            request |= {"container": keeps.container, "rule": keeps.rule}
         try:
             self._socket.connect(str(path))
             self._socket.sendall(request_frame(NodeUpgrade.JOIN, request))
@@ -105,16 +109,13 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
 
 
 def join_pod(
-    cluster: str, pod: str, namespace: str, *, owns: bool = False, keeps: str = ""
+    cluster: str, pod: str, namespace: str, keeps: Pod | None = None
 ) -> tuple[Connection, Joined] | None:
-    """Join the network of a pod; None if no node has it.
-
-    If the program ``owns`` the pod, its node deletes the pod when the connection closes.
-    """
+    """Join the network of a pod; None if no node has it."""
     paths, remote = _nodes(cluster)
     for start in range(0, len(paths), MAX_REQUESTS):
         some = paths[start : start + MAX_REQUESTS]
-        found = _request(cluster, some, f"{namespace}/{pod}", owns=owns, keeps=keeps)
+        found = _request(cluster, some, f"{namespace}/{pod}", keeps)
         if found is not None:
             return found
     if remote and (node := _node_of(cluster, namespace, pod)) in remote:
@@ -183,7 +184,7 @@ def _fault(cluster: str, nodes: Collection[str]) -> str:
 
 
 def _request(
-    cluster: str, paths: list[Path], pod: str, *, owns: bool = False, keeps: str = ""
+    cluster: str, paths: list[Path], pod: str, keeps: Pod | None = None
 ) -> tuple[Connection, Joined] | None:
     """Query all concurrently; the first node that has the pod responds."""
     asked: dict[int, Connection] = {}
@@ -191,7 +192,7 @@ def _request(
     silent = []
     for path in paths:
         try:
-            connection = Connection(path, pod, owns=owns, keeps=keeps)
+            connection = Connection(path, pod, keeps)
         except OSError:
             silent.append(path.name.removesuffix(CONTROL_SUFFIX))
             continue

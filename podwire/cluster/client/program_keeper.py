@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cluster.client.pod_namespace import Connection, join_pod, joined_by
+from podwire.cluster.client.probe_commands import ProbeCommands
 from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.base.errors import PodwireError
@@ -35,6 +36,7 @@ from podwire.emulator.host.linux.program import (
     without_proxies,
 )
 from podwire.emulator.host.linux.program_output import Output
+from podwire.emulator.host.mounts import mounts_on_host
 from podwire.emulator.host.own_node import hide_wrappers
 
 if TYPE_CHECKING:
@@ -101,7 +103,7 @@ class Keeper:
         """Join the pod as soon as it has a network."""
         pod, deadline = self._pod, time.monotonic() + STARTED_WITHIN_S
         while time.monotonic() < deadline:
-            found = join_pod(pod.cluster, pod.name, pod.namespace, owns=pod.owns, keeps=pod.uid)
+            found = join_pod(pod.cluster, pod.name, pod.namespace, pod)
             if found is not None:
                 return found
             time.sleep(POLL_S)
@@ -140,7 +142,7 @@ class Keeper:
             return False
         if self._ending == signal.SIGTERM:
             return False
-        if was_killed:
+        if was_killed or self._pod.rule:  # then the manifest's restartPolicy decides
             return True
         if not self._restarts or self._code in FINAL:
             return False
@@ -202,7 +204,7 @@ class Keeper:
 
     def _run_once(self) -> bool:
         """Run the program when the kubelet starts it; returns whether the cluster has ended it."""
-        self._connection.send(offer=True)
+        self._connection.send(offer=True, programs=self._pod.programs)
         start = self._expect("start")
         self._log_run(time.monotonic(), None, is_start=True)
         try:
@@ -250,7 +252,9 @@ class Keeper:
     def _run_program(self, start: Mapping[str, Any], output: Output) -> None:
         near, far = socket.socketpair()
         env = {**self._env, **start["env"]}
-        place = self._place._replace(account=start["account"])
+        place = self._place._replace(
+            account=start["account"], mounts=mounts_on_host(start["mounts"])
+        )
 
         def until_allowed() -> None:
             output.redirect()
@@ -283,7 +287,9 @@ class Keeper:
                     failure += more
             if not failure:
                 self._connection.send(started=True)
-                self._until_exit(child)
+                self._until_exit(
+                    child, ProbeCommands(self._connection, place, env, self._pod.programs)
+                )
         finally:
             self._child = 0
             # As in a container, no process outlives the first.
@@ -304,11 +310,18 @@ class Keeper:
         sys.stderr.write(text)
         self._connection.send(stream="stderr", data=text.encode(errors="replace"))
 
-    def _until_exit(self, child: int) -> None:
+    def _until_exit(self, child: int, commands: ProbeCommands) -> None:
         ended = calls.pidfd_open(child)
         try:
-            while ended not in select.select((ended, self._connection.fileno()), (), ())[0]:
-                name = self._read().get("signal", "0")
+            node = self._connection.fileno()
+            while ended not in (
+                ready := select.select((ended, node, *commands.running), (), ())[0]
+            ):
+                if ready[0] != node:
+                    commands.finish(ready[0])
+                    continue
+                commands.handle(message := self._read())
+                name = message.get("signal", "0")
                 self._signal(int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0))
         except _LostError:
             self._signal(signal.SIGHUP)
@@ -316,6 +329,7 @@ class Keeper:
             select.select((ended,), (), (), GRACE_MS / 1000)
             raise
         finally:
+            commands.close()
             os.close(ended)
 
     def _rejoin(self) -> bool:
@@ -328,7 +342,7 @@ class Keeper:
         while _accepts(str(path.with_name(f"supervisor{CONTROL_SUFFIX}"))):
             with contextlib.suppress(OSError, PodwireError):
                 key = f"{pod.namespace}/{pod.name}"
-                connection = Connection(path, key, owns=pod.owns, keeps=pod.uid)
+                connection = Connection(path, key, pod)
                 with contextlib.ExitStack() as unless_joined:
                     unless_joined.callback(connection.close)
                     self._until_readable(connection)

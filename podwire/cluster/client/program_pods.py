@@ -26,6 +26,11 @@ class Pod(NamedTuple):
     name: str
     uid: str
     owns: bool = False
+    # If the program replaces an image: the container, and the rule that has selected it.
+    container: str = ""
+    rule: str = ""
+    # The host's programs that the container's probes and hooks may run.
+    programs: Sequence[str] = ()
 
 
 def program_pod(name: str, namespace: str, labels: Mapping[str, str], node: str) -> Object:

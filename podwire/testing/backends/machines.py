@@ -110,8 +110,19 @@ class Machines(ABC):
         """Return the access with which nodes are added and removed."""
 
     @abstractmethod
-    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:
+    def network(
+        self, api: RestClient, namespace: str, pod: str, node: str = "", container: str = ""
+    ) -> AsyncioNetwork:
         """Return the network as a pod's programs see it; with ``node``, without the API server."""
+
+    async def known_pods(self, api: RestClient, namespace: str) -> list[Object]:
+        """Return at least the pods of a namespace that have reached their nodes."""
+        return (await api.list(PODS, namespace)).items
+
+    @property
+    def has_real_images(self) -> bool:
+        """Whether an image that is missing now may be loaded or built later."""
+        return True
 
     @property
     def kubeconfig(self) -> Path:

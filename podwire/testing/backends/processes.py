@@ -123,14 +123,16 @@ class RealTime(Machines):
         """See ``Machines``."""
         return ClusterClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
 
-    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> RemoteNetwork:
+    def network(
+        self, api: RestClient, namespace: str, pod: str, node: str = "", container: str = ""
+    ) -> RemoteNetwork:
         """See ``Machines``."""
 
         async def find() -> str:
             name = node or (await self.reachable_pod(api, namespace, pod))["spec"].get("nodeName")
             return str(self.machine(name or "")["control"])
 
-        return RemoteNetwork(find, f"{namespace}/{pod}")
+        return RemoteNetwork(find, f"{namespace}/{pod}", container)
 
     def host_network(self) -> RemoteNetwork:
         """See ``Machines``."""

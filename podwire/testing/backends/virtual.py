@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.cluster_file import ClusterSpec
     from podwire.cluster.virtual.hosts import NodeHost
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
@@ -174,9 +175,22 @@ class Simulated(Machines):
             raise PodwireError(f"{pod}: container {name or ''} is not running".replace("  ", " "))
         return container
 
-    def network(self, api: RestClient, namespace: str, pod: str, node: str = "") -> AsyncioNetwork:
+    def network(
+        self, api: RestClient, namespace: str, pod: str, node: str = "", container: str = ""
+    ) -> AsyncioNetwork:
         """See ``Machines``."""
-        return _ContainerNetwork(lambda: self.container(api, namespace, pod, "", node))
+        return _ContainerNetwork(lambda: self.container(api, namespace, pod, container, node))
+
+    async def known_pods(self, api: RestClient, namespace: str) -> list[Object]:
+        """Ask the kubelets directly, because a request would change the timing of a replay."""
+        kubelets = [node.node.services.kubelet for node in self.working_nodes()]
+        pods = [worker.pod for each in kubelets if each for worker in each.workers.values()]
+        return [dict(pod.obj) for pod in pods if pod.namespace == namespace]
+
+    @property
+    def has_real_images(self) -> bool:
+        """See ``Machines``."""
+        return False
 
     async def _reach_kubelet(self, node: NodeHost) -> None:
         """Wait for a slow kubelet; raise PodwireError for one that does not respond."""

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from concurrent.futures import ThreadPoolExecutor
 
+    from podwire.emulator.host.mounts import Mount
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 # What a StatefulSet or a ReplicaSet appends to the names of its pods.
@@ -135,6 +136,8 @@ class Instance:
     account: dict[str, str] = field(default_factory=dict, repr=False)
     # The text of its /etc/resolv.conf and /etc/hosts at its start, by path.
     resolver_files: dict[str, str] = field(default_factory=dict, repr=False)
+    # The volumes of its container, parents first.
+    mounts: list[Mount] = field(default_factory=list, repr=False)
     # A temporary file for each of the container's files that it has used, by path.
     file_copies: dict[str, Any] = field(default_factory=dict, repr=False)
     # Its private subclass of each library class that stores a global setting.

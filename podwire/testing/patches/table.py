@@ -130,7 +130,7 @@ TABLE: Final[dict[Library, dict[str, str]]] = {
         "subprocess.Popen: __init__": f"{_CHILDREN}, or hides the kubeconfig from it",
         "ssl.SSLContext: load_verify_locations": _ACCOUNT,
         # In the forks of a search.
-        "os: lstat access": _ACCESSES,
+        "os: lstat access": f"{_ACCOUNT}, and {_ACCESSES}",
         "_dbm: open": _ACCESSES,
         "_gdbm: open": _ACCESSES,
         # While a serve block or a simulation is open.

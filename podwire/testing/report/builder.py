@@ -54,9 +54,9 @@ async def sections(
     start = journal.started_at or min((at for at, _ in journal.entries), default=now.at)
     scale = journal.timescale(start)
     parts: dict[str, Callable[[], Iterable[str]]] = {
-        "causes": lambda: _causes(seen, scale),
+        "causes": lambda: _causes(cluster, seen, scale),
         "denied API requests": lambda: _denials(now),
-        "pods that are not ready": lambda: _pods(seen),
+        "pods that are not ready": lambda: _pods(cluster, seen),
         "faults": lambda: _first(now.faults),
         "dropped packets": lambda: dropped(seen, scale),
         "container logs": lambda: _container_logs(seen),
@@ -98,10 +98,17 @@ def _denials(seen: Observation) -> Iterator[str]:
         yield f"({more} earlier ones omitted)"
 
 
-def _causes(observations: list[Observation], scale: Timescale) -> Iterator[str]:
+def _torn_down(cluster: Cluster, seen: Observation) -> set[str]:
+    """Return the UIDs of the pods whose programs the end of a block had stopped."""
+    # An observation with an occasion precedes the teardown.
+    return set() if seen.occasion else {uid for uid, _ in [*cluster._supervision.teardowns]}
+
+
+def _causes(cluster: Cluster, observations: list[Observation], scale: Timescale) -> Iterator[str]:
     shown: set[str] = set()
     for seen in observations:
-        findings = [each for each in lasting_findings(seen) if each.cause not in shown]
+        ended = _torn_down(cluster, seen)
+        findings = [each for each in lasting_findings(seen, ended) if each.cause not in shown]
         shown |= {each.cause for each in findings}
         if findings and len(observations) > 1:
             yield f"At {scale.format(seen.at)}, {seen.occasion or 'after the test'}:"
@@ -119,12 +126,13 @@ def _entries(findings: list[Finding], limit: int) -> Iterator[str]:
         yield f"({len(findings) - limit} more omitted)"
 
 
-def _pods(observations: list[Observation]) -> list[str]:
-    lines = {
-        key: f"{key}: {state}" + (f" ({seen.occasion})" if seen.occasion else "")
-        for seen in observations
-        for key, state in not_ready(seen.evidence.all("Pod"))
-    }
+def _pods(cluster: Cluster, observations: list[Observation]) -> list[str]:
+    lines = {}
+    for seen in observations:
+        ended = _torn_down(cluster, seen)
+        pods = [pod for pod in seen.evidence.all("Pod") if pod["metadata"]["uid"] not in ended]
+        for key, state in not_ready(pods):
+            lines[key] = f"{key}: {state}" + (f" ({seen.occasion})" if seen.occasion else "")
     return _first([*lines.values()])
 
 

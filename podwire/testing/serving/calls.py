@@ -77,7 +77,7 @@ async def call_in_pod[T](
     guest = _Guest(main, (None, None), machines, client, pod, allowed_programs=allowed_programs)
     guest.fail_call = fail
     with intercepting(client.config.server):
-        async with Replicas(main, lambda _: guest, {}, watch).running([pod], None):
+        async with Replicas(main, lambda *_: guest, {}, watch).running([pod]):
             await first_of(finished.wait(), guest.until_removed())
             # Whatever the function does while it is being stopped is not its result.
             has_finished = finished.is_set()

@@ -178,27 +178,54 @@ class HostProgram:
             raise PodwireError(f"pod/{name} exited with code {code} before it was ready")
 
 
-class HostRecord(ProgramRecord):
-    """The runs of a host program whose block begins now, as its keeper lists them."""
+class KeeperRecord(ProgramRecord):
+    """The runs of a host program, as its keeper lists them."""
 
-    def __init__(self, program: HostProgram, machines: Machines, client: RestClient) -> None:
-        super().__init__(program.pod.namespace, program.pod.name, program.pod.uid)
-        self._program, self._machines, self._client = program, machines, client
-        self._started_at = program.confirmed_at = asyncio.get_running_loop().time()
+    def __init__(self, pod: Pod, run_log: Path) -> None:
+        super().__init__(pod.namespace, pod.name, pod.uid)
+        self._run_log = run_log
         self._read_bytes = 0
-        self.will_restart = program.restarts
+
+    @property
+    def is_running(self) -> bool:
+        """Whether its newest run has not ended."""
+        return bool(self.runs) and self.runs[-1].ended_at == math.inf
 
     def refresh(self, *, is_in_block: bool) -> None:
         """Read the keeper's new lines."""
-        program = self._program
-        has_ended = is_in_block and program.process.returncode is not None
         # The file exists from the program's first start.
-        with contextlib.suppress(FileNotFoundError), program.run_log.open("rb") as file:
+        with contextlib.suppress(FileNotFoundError), self._run_log.open("rb") as file:
             file.seek(self._read_bytes)
             for line in file:
                 if line.endswith(b"\n"):
                     self._read_bytes += len(line)
                     self._add(**json.loads(line))
+
+    def _add(self, at: float, *, is_start: bool, code: int | None) -> None:
+        if is_start:
+            self.runs.append(Run(at, self._ready_at(at)))
+        else:
+            self.runs[-1].ended_at, self.runs[-1].code = at, code
+
+    def _ready_at(self, began_at: float) -> float:
+        """Return when the start of a run counts as complete, if nothing shows that."""
+        return began_at + STABLE_S
+
+
+class HostRecord(KeeperRecord):
+    """The runs of a program in a pod that was made for it, and whose block begins now."""
+
+    def __init__(self, program: HostProgram, machines: Machines, client: RestClient) -> None:
+        super().__init__(program.pod, program.run_log)
+        self._program, self._machines, self._client = program, machines, client
+        self._started_at = program.confirmed_at = asyncio.get_running_loop().time()
+        self.will_restart = program.restarts
+
+    def refresh(self, *, is_in_block: bool) -> None:
+        """Also note the end of the keeper."""
+        program = self._program
+        has_ended = is_in_block and program.process.returncode is not None
+        super().refresh(is_in_block=is_in_block)
         if has_ended and self.runs:
             self.will_restart = False
             # It was stopped, unless the keeper has passed on the code of its last exit.
@@ -208,13 +235,10 @@ class HostRecord(ProgramRecord):
                 last.code = None
             self.is_removed = is_stopped or last.code is None
 
-    def _add(self, at: float, *, is_start: bool, code: int | None) -> None:
-        if not is_start:
-            self.runs[-1].ended_at, self.runs[-1].code = at, code
-        elif self._program.is_server:
-            self.runs.append(Run(at, max(at, self._started_at)))
-        else:  # nothing shows when its start is complete
-            self.runs.append(Run(at, at + STABLE_S))
+    def _ready_at(self, began_at: float) -> float:
+        if self._program.is_server:
+            return max(began_at, self._started_at)
+        return super()._ready_at(began_at)
 
     async def confirm_recovery(self, expected: Expected) -> None:
         """Wait until a server that has failed unexpectedly listens and is ready again."""

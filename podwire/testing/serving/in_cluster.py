@@ -1,6 +1,7 @@
-"""Shows served code its container's service account files, resolv.conf and hosts file.
+"""Shows served code its container's service account files, resolv.conf, hosts file and volumes.
 
-The files are anonymous temporary files, so nothing remains of them if the test process is killed.
+All but volumes are anonymous temporary files, so nothing remains of them if the test process is
+killed.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from podwire.testing.serving.default_resolvers import (
     discarding_pods_resolvers,
     note_reader,
 )
+from podwire.testing.serving.volumes import in_volume
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -40,7 +42,7 @@ def _on_host(instance: Instance, path: Any) -> Any:
         instance.account.get(name) if directory == ACCOUNT else instance.resolver_files.get(normal)
     )
     if text is None:
-        return path
+        return in_volume(instance, normal) or path
     if normal == RESOLV_CONF:
         note_reader(instance)
     return _path_of_copy(instance, normal, text)
@@ -87,7 +89,8 @@ IN_CLUSTER: Final = PatchSet(
     {
         "io: open": in_pods(_with_paths),
         "os: open": in_pods(_open),
-        "os: stat": in_pods(_stat),
+        "os: stat lstat": in_pods(_stat),
+        "os: access": in_pods(_with_paths),
         "ssl.SSLContext: load_verify_locations": in_pods(_with_paths),
         "kubernetes.client.Configuration: set_default get_default_copy": in_pods(_own_default),
         "kubernetes.client.Configuration: get_default": in_pods(_own_default),

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import math
 import signal
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.mounts import check_local, mounts_on_host
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
+from podwire.testing.images.pods import keeps_running, not_listening, restarts_after_error, rule_of
 from podwire.testing.instances.freezer import can_hold
 from podwire.testing.instances.instance import Instance, State, outside_pods
 from podwire.testing.instances.ownership import OlderObjects
@@ -29,11 +32,13 @@ from podwire.testing.serving.network.tcp_transport import (
 from podwire.testing.serving.network.unhooked import explain_unhooked_accept
 from podwire.testing.serving.process import Process
 from podwire.testing.serving.supervision import ProgramRecord
+from podwire.testing.serving.volumes import guard_volumes
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Awaitable, Callable, Generator
 
+    from podwire.emulator.host.control.node_messages import FollowedContainer
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.testing.backends.machines import Machines
@@ -56,8 +61,17 @@ FLUSH_TIMEOUT_S: Final = 5.0
 EXIT_FAILED: Final = 1
 
 
+class Place(NamedTuple):
+    """Where a replica runs; ``container`` is empty in a pod that was made for it."""
+
+    namespace: str
+    pod: str
+    node: str
+    container: str
+
+
 class Replica:
-    """A program in one pod, from the pod's start to the end of the ``serve`` block."""
+    """A program in one container, from the pod's start to the end of the ``serve`` block."""
 
     def __init__(
         self,
@@ -66,6 +80,7 @@ class Replica:
         machines: Machines,
         api: RestClient,
         pod: Object,
+        container: str = "",
         *,
         startup_timeout_s: float | None = None,
         allowed_programs: frozenset[str] | None = frozenset(),
@@ -76,17 +91,27 @@ class Replica:
         self._port, self._tls = listening
         key = self._namespace, self._pod = pod["metadata"]["namespace"], pod["metadata"]["name"]
         machine, uid = machines.machine(pod["spec"]["nodeName"]), pod["metadata"]["uid"]
-        self.place = (*key, machine["name"])
+        self.place = Place(*key, machine["name"], container)
+        self.keeps_running = not container or keeps_running(pod, container)
         self._network = machines.network(api, *self.place)
         self._outside = outside_pods()
+        followed: FollowedContainer = {
+            "pod": "/".join(key),
+            "uid": uid,
+            "container": container,
+            "rule": rule_of(pod, container),
+        }
         self._follower = ContainerFollower(
-            machine["control"], machines.transport, *key, self._on_state, uid, self._on_sigterm
+            machine["control"], machines.transport, followed, self._on_state, self._on_sigterm
         )
         # What existed before the ``serve`` block.
         self.older = OlderObjects()
         self.record = ProgramRecord(*key, uid)
+        self.record.will_restart = not container or restarts_after_error(pod, container)
         self._errors = self.record.errors
         self._errors.listeners.append(self._check_exception)
+        # The name under which the container's /etc/hosts has the pod's addresses.
+        self._hostname = self._pod
         # Why the program cannot be served.
         self._unservable: Exception | None = None
         self._runs: deque[Process] = deque()
@@ -115,6 +140,15 @@ class Replica:
         self._following = asyncio.create_task(
             self._follow(), name="served.follow", context=self._outside.copy()
         )
+
+    async def why_not_serving(self) -> str:
+        """Return what a client would have to wait for, or ""; raise if that cannot help."""
+        self.check_servable()
+        if (run := self._living()) is None:
+            return "is not running"
+        if run.record.ready_at == math.inf:
+            return "is starting" if self._port is None else not_listening(self._port)
+        return ""
 
     async def until_removed(self) -> None:
         """Wait until the program of a deleted pod has stopped; its node may learn of it late."""
@@ -249,7 +283,7 @@ class Replica:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_REPORT_S):
                 try:
-                    await self._network.getaddrinfo(self._pod)  # needs a running container
+                    await self._network.getaddrinfo(self._hostname)  # needs a running container
                 except OSError, PodwireError:
                     await asyncio.wait({run.killed})
 
@@ -315,8 +349,7 @@ class Replica:
         )
         instance.give_up, instance.allowed_programs = self._give_up, self._allowed_programs
         instance.errors, instance.remains.older = self._errors, self.older
-        instance.variables, instance.account = self._follower.variables, self._follower.account
-        instance.resolver_files = self._follower.resolver_files
+        self._provide_environment(instance)
         if not isinstance(self._loop, SimLoop):
             instance.check_container = functools.partial(self._check_container, run)
         self.record.runs.append(run.record)
@@ -324,6 +357,20 @@ class Replica:
         self._serving = self._loop.create_task(
             self._serve(run), name="served.serve", context=self._outside.copy()
         )
+
+    def _provide_environment(self, instance: Instance) -> None:
+        environment = self._follower.environment
+        assert environment is not None, "the first report of each run has it"
+        self._hostname = environment["hostname"]
+        instance.variables, instance.account = environment["variables"], environment["account"]
+        instance.resolver_files = environment["resolver_files"]
+        instance.mounts = mounts_on_host(environment["mounts"])
+        if instance.mounts:
+            guard_volumes()
+        try:
+            check_local(instance.mounts)
+        except UsageError as error:
+            self._give_up(error)
 
     def _kill(self, *, has_crashed: bool = True) -> None:
         if run := self._living():
@@ -370,7 +417,7 @@ class Replica:
             await self._loop.create_future()
 
     async def _enter(self, run: Process, stack: contextlib.ExitStack) -> None:
-        run.instance.addresses = (*await self._network.getaddrinfo(self._pod),)  # from /etc/hosts
+        run.instance.addresses = (*await self._network.getaddrinfo(self._hostname),)
         # In virtual time, this is earlier than the node's report.
         if watch := getattr(self._network, "watch_exit", None):
             on_exit = functools.partial(self._outside.copy().run, self._on_exit, run)

@@ -63,7 +63,7 @@ def recovering(cluster: Cluster) -> Generator[None]:
 
 def _programs(cluster: Cluster) -> dict[tuple[str, str], Program]:
     """Return the programs of the open ``serve`` and ``run`` blocks by namespace and pod."""
-    served = {each.place[:2]: each for each in [*cluster._served.values()]}
+    served = {each.place[:2]: each for each in [*cluster._served.values()] if each.keeps_running}
     servers = [each for each in cluster._host_programs if each.is_server and not _has_ended(each)]
     return {**served, **{(each.pod.namespace, each.pod.name): each for each in servers}}
 

@@ -124,7 +124,8 @@ async def check_follower(cluster):
     states = asyncio.Queue()
     machines = cluster._machines
     address = machines.machine("node-1")["control"]
-    follower = ContainerFollower(address, machines.transport, "default", "ticker", states.put)
+    followed = {"pod": "default/ticker", "uid": "", "container": "", "rule": ""}
+    follower = ContainerFollower(address, machines.transport, followed, states.put)
     following = asyncio.create_task(follower.run())
     try:
         async with asyncio.timeout(120):

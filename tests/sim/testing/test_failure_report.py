@@ -11,6 +11,7 @@ import pytest
 import podwire
 from podwire.testing.report import begin
 from podwire.testing.report.builder import sections
+from tests.support import workloads
 from tests.support.builders import pod
 
 if TYPE_CHECKING:
@@ -69,6 +70,20 @@ def test_drops_name_pods_and_policies_that_were_deleted(network: str) -> None:
     assert " of service/prices " in line
     assert "only-the-shop isolates prices" in line
     assert TIMELINE not in found
+
+
+def test_the_end_of_a_block_with_an_image_is_no_cause() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        async with cluster.serve(prices, image="shop"):
+            probed = workloads.server(readinessProbe={"tcpSocket": {"port": 8000}})
+            await cluster.apply([workloads.deployment("shop", probed), workloads.service("shop")])
+            await cluster.apply([workloads.deployment("till", workloads.server())])
+            await cluster.apply(workloads.service("till"))
+            await cluster.wait("deployment/shop")
+            await cluster.wait("deployment/till")
+        await cluster.wait("deployment/shop", "condition=Available=False", timeout=60)
+
+    assert {"causes", "pods that are not ready"}.isdisjoint(report_of(test))
 
 
 def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:

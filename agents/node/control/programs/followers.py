@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.outside_container import OutsideContainer
+from podwire.agents.kubelet.replaced_images import variables_of
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import HANG
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.daemon import Kubelet
-    from podwire.emulator.host.control.node_messages import ContainerReport
+    from podwire.agents.kubelet.worker import PodWorker
+    from podwire.emulator.host.control.node_messages import ContainerEnvironment, ContainerReport
     from podwire.emulator.host.sockets.control import Call
 
 # How often to look for a pod that the kubelet does not know, as after a reboot.
@@ -33,6 +35,9 @@ RESOLVER_FILES: Final = ("/etc/resolv.conf", "/etc/hosts")
 @dataclass(eq=False)
 class _Follower:
     pod: str
+    # Both are empty for the first container, whatever runs in it.
+    container: str
+    rule: str
     acknowledged: ContainerReport | None = None
     # Only then does the pod's readiness end with it; ``Cluster.call`` merely follows a container.
     reports_readiness: bool = False
@@ -55,12 +60,14 @@ class Followers:
 
     async def until_acknowledged(self) -> None:
         """Return when all owners have acted on the current state of their containers."""
-        while any(each.acknowledged != self._report(each.pod) for each in self._followers):
+        while any(each.acknowledged != self._report(each) for each in self._followers):
             await self._changed.wait()
 
     async def follow(self, call: Call) -> AsyncGenerator[ContainerReport]:
-        """Yield each state of a pod's first container, until the pod is deleted."""
-        follower, has_existed = _Follower(call.param("pod", str)), call.param("has_existed", bool)
+        """Yield each state of a container, until its pod is deleted."""
+        selected = call.param("container", str, ""), call.param("rule", str, "")
+        follower = _Follower(call.param("pod", str), *selected)
+        has_existed = call.param("has_existed", bool)
         if "/" not in follower.pod:
             raise UsageError(f"expected NAMESPACE/POD, got {follower.pod!r}")
         self._followers[follower] = None
@@ -72,10 +79,12 @@ class Followers:
                 worker = None if kubelet is None else kubelet.workers.get(follower.pod)
                 if worker is not None and uid not in ("", worker.pod.uid):
                     return  # a StatefulSet has replaced the pod
-                if (report := self._report(follower.pod)) != sent:
+                if (report := self._report(follower)) != sent:
                     is_new = uid and (sent is None or sent["container"] != report["container"])
-                    sent, container = report, self._container(follower.pod)
-                    yield _with_environment(report, container) if is_new and container else report
+                    sent, container = report, self._container(follower)
+                    if is_new and worker and container:
+                        report = _with_environment(report, container, worker)
+                    yield report
                     continue
                 if has_existed and kubelet is not None and kubelet.lacks(follower.pod):
                     return
@@ -85,7 +94,7 @@ class Followers:
             listening.cancel()
             del self._followers[follower]
             if follower.reports_readiness:
-                self._set_ready(follower.pod, None, is_ready=False)
+                self._set_ready(follower, None, is_ready=False)
             self.notify()
 
     async def _listen(self, follower: _Follower, call: Call) -> None:
@@ -96,29 +105,32 @@ class Followers:
                     self.notify()
                 case {"container": str(run), "ready": bool(is_ready)}:
                     follower.reports_readiness = True
-                    self._set_ready(follower.pod, run, is_ready=is_ready)
+                    self._set_ready(follower, run, is_ready=is_ready)
                 case {"container": str(run), "log": str(text)}:
-                    container = self._container(follower.pod)
+                    container = self._container(follower)
                     if container and container.container_id == run:
                         container.stderr.write(text.encode(errors="replace"))
                 case {"container": str(run), "exit_code": int(code)}:
-                    container, kubelet = self._container(follower.pod), self._kubelet()
+                    container, kubelet = self._container(follower), self._kubelet()
                     if kubelet and container and container.container_id == run:
                         container.killed_code = code
                         kubelet.workers[follower.pod].signal(container.spec.name, "KILL")
 
-    def _set_ready(self, pod: str, run: str | None, *, is_ready: bool) -> None:
-        container, kubelet = self._container(pod), self._kubelet()
+    def _set_ready(self, follower: _Follower, run: str | None, *, is_ready: bool) -> None:
+        container, kubelet = self._container(follower), self._kubelet()
         if kubelet and container and run in (None, container.container_id):
-            kubelet.workers[pod].set_program_ready(container.spec.name, is_ready=is_ready)
+            kubelet.workers[follower.pod].set_program_ready(container.spec.name, is_ready=is_ready)
 
-    def _container(self, pod: str) -> Container | None:
+    def _container(self, follower: _Follower) -> Container | None:
         kubelet = self._kubelet()
-        worker = None if kubelet is None else kubelet.workers.get(pod)
-        return None if worker is None else worker.containers.get(worker.pod.containers[0].name)
+        worker = None if kubelet is None else kubelet.workers.get(follower.pod)
+        if worker is None:
+            return None
+        container = worker.containers.get(follower.container or worker.pod.containers[0].name)
+        return container if container and follower.rule in ("", container.rule) else None
 
-    def _report(self, pod: str) -> ContainerReport:
-        container = self._container(pod)
+    def _report(self, follower: _Follower) -> ContainerReport:
+        container = self._container(follower)
         if container is None or self.halted not in ("", HANG):
             return {"state": "exited", "container": "", "signals": 0}
         is_frozen = container.is_frozen or self.halted == HANG
@@ -129,12 +141,20 @@ class Followers:
         }
 
 
-def _with_environment(report: ContainerReport, container: Container) -> ContainerReport:
+def _with_environment(
+    report: ContainerReport, container: Container, worker: PodWorker
+) -> ContainerReport:
     env, files = container.env.items(), container.files
     variables = {key: text for key, text in env if key.startswith(("KUBERNETES_", "HOSTNAME"))}
     paths = {name: f"{ACCOUNT}/{name}" for name in ACCOUNT_FILES}
     account = {
         name: files.read(path).decode() for name, path in paths.items() if files.exists(path)
     }
-    resolver_files = {path: read_text(files.read, path) for path in RESOLVER_FILES}
-    return {**report, "variables": variables, "account": account, "resolver_files": resolver_files}
+    environment: ContainerEnvironment = {
+        "hostname": container.sandbox.hostname,
+        "variables": variables_of(container) if container.rule else variables,
+        "account": account,
+        "resolver_files": {path: read_text(files.read, path) for path in RESOLVER_FILES},
+        "mounts": worker.mounts_of(container),
+    }
+    return {**report, "environment": environment}

@@ -78,8 +78,8 @@ class JoinedPrograms:
         It is answered with ``hostname``, ``files``, and the descriptors of the user and the network
         namespace; with ``missing`` if the pod is not on this node; or with ``error``.  When the
         network is removed, ``gone`` follows.  A program that ``owns`` its pod takes it along,
-        however it exits.  One that ``keeps`` a pod, given by its UID, runs the program of its
-        container; see ``host_containers.py``.
+        however it exits.  One that ``keeps`` a pod, given by its UID, runs the program of its first
+        container, or of the ``container`` that ``rule`` has selected; see ``host_containers.py``.
         """
         pod, keeps = call.param("pod", str), call.param("keeps", str, "")
         kubelet = self._kubelet()
@@ -109,7 +109,9 @@ class JoinedPrograms:
         answer["administers"] = bool(self._host_namespaces.links_of(place.ns))
         answer["warning"] = self._host_namespaces.warning_for(place.ns)
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
-        serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
+        selected = call.param("container", str, ""), call.param("rule", str, "")
+        keeper = Keeper(worker, writer, *selected) if worker and keeps else None
+        serving = reader.read() if keeper is None else keeper.serve(reader)
         gone = frame({"gone": f"pod {pod}" if pod else self._config.name})
         with _joined(self._joiners_of(pod, worker), writer):
             is_gone = await _is_gone_first(host_ns, serving, lambda: writer.write(gone))

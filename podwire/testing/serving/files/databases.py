@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.instance import in_pods, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
+from podwire.testing.serving.volumes import in_volume
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -16,10 +17,13 @@ if TYPE_CHECKING:
 SESSIONS: Final[weakref.WeakKeyDictionary[Session, None]] = weakref.WeakKeyDictionary()
 
 
-def _connect(_: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
+def _connect(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
     # Most tests do not use sqlite3, and some interpreters lack it.
     from podwire.testing.serving.files.sqlite_connection import connect
 
+    args = (*(in_volume(instance, each) or each for each in args[:1]), *args[1:])
+    if on_host := in_volume(instance, options.get("database")):
+        options["database"] = on_host
     return connect(original, args, options, SESSIONS)
 
 

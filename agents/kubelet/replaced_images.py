@@ -1,0 +1,58 @@
+"""What a container has when a test's program replaces its image: tools, variables and volumes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.kubelet.empty_dirs import PODS
+from podwire.agents.kubelet.volume_directories import directory_of
+from podwire.emulator.host.oci.core.references import Reference
+from podwire.emulator.userland.shell.kept_files import KeptFiles
+from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, PulledImage
+from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
+
+if TYPE_CHECKING:
+    from podwire.agents.kubelet.container import Container
+    from podwire.agents.kubelet.core.spec import ContainerSpec
+    from podwire.agents.kubelet.node_runtime import NodeRuntime
+
+DIGEST: Final = "sha256:" + b"podwire program".hex().ljust(64, "0")
+# Probes and hooks need commands, and nothing tells which ones the replaced image has.  The name
+# selects the largest set of built-in tools, and the user satisfies runAsNonRoot.
+_TOOLS: Final = Image(
+    names=("netshoot",),
+    size_bytes=0,
+    entrypoint=("program",),
+    user="65535:65535",
+    style="gnu",
+    files=ETC_FILES,
+)
+
+
+def replaced_image(spec: ContainerSpec) -> PulledImage:
+    """Return the image of such a container; raises UsageError for an invalid name."""
+    return PulledImage(Reference.parse(spec.image), DIGEST, _TOOLS)
+
+
+def variables_of(container: Container) -> dict[str, str]:
+    """Return the variables for the program, which keeps the host's search path and home."""
+    is_home_set = any(each.get("name") == "HOME" for each in container.spec.env)
+    of_host = {*DEFAULT_ENV, *(() if is_home_set else ("HOME",))}
+    return {name: text for name, text in container.env.items() if name not in of_host}
+
+
+def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[tuple[str, str, bool]]:
+    """Return the fields of a ``Mount`` for each volume, which this puts on the host's disk."""
+    root, found = node.config.state_dir, []
+    for number, (path, volume, sub_path, is_read_only) in enumerate(container.files.mounts()):
+        if path == ACCOUNT:
+            continue  # every outside program gets these files
+        if volume.host_path:
+            folder = root / volume.host_path.lstrip("/")
+        elif isinstance(volume, KeptFiles):
+            folder = volume.folder
+        else:
+            new = root / PODS / uid / "copies" / f"{container.container_id[:24]}-{number}"
+            folder = directory_of(volume, new, node.containers.remove)
+        found.append((path, str(folder / sub_path.lstrip("/")), is_read_only))
+    return found

@@ -1,0 +1,325 @@
+"""``serve(image=…)`` runs a test's code in the containers of the user's own manifests."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from aiohttp import web
+
+import podwire
+from tests.support.workloads import (
+    IMAGE,
+    claim,
+    config_map,
+    container,
+    deployment,
+    job,
+    secret,
+    server,
+    service,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+pytestmark = [pytest.mark.slow, pytest.mark.podwire(nodes=2, time="virtual")]
+
+
+def answering(answer: Callable[[], object]) -> Callable[[], web.Application]:
+    async def handle(_: web.Request) -> web.Response:
+        return web.json_response(answer())
+
+    def create() -> web.Application:
+        app = web.Application()
+        app.router.add_get("/", handle)
+        return app
+
+    return create
+
+
+async def ask(cluster: podwire.Cluster, times: int = 1) -> list[Any]:
+    answers = []
+    async with cluster.session(headers={"Connection": "close"}) as http:
+        for _ in range(times):
+            async with http.get("http://shop/") as response:
+                answers.append(await response.json())
+    return answers
+
+
+async def idle() -> None:
+    await asyncio.Event().wait()
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@pytest.mark.parametrize("is_applied_first", [False, True])
+async def test_a_deployment_supplies_replicas_variables_and_files(
+    podwire_cluster: podwire.Cluster, is_applied_first: bool
+) -> None:
+    def describe() -> list[object]:
+        files = [Path(each).read_text() for each in ("/etc/shop/MODE", "/run/key.txt")]
+        return [podwire.current_pod(), os.environ["MODE"], os.environ["KEY"], *files]
+
+    web_container = server(
+        envFrom=[{"configMapRef": {"name": "settings"}}],
+        env=[{"name": "KEY", "valueFrom": {"secretKeyRef": {"name": "keys", "key": "key"}}}],
+        volumeMounts=[
+            {"name": "settings", "mountPath": "/etc/shop"},
+            {"name": "keys", "mountPath": "/run/key.txt", "subPath": "key"},
+        ],
+        securityContext={"runAsNonRoot": True, "readOnlyRootFilesystem": True},
+    )
+    volumes = [
+        {"name": "settings", "configMap": {"name": "settings"}},
+        {"name": "keys", "secret": {"secretName": "keys"}},
+    ]
+    shop = deployment("shop", web_container, replicas=3, volumes=volumes, hostname="till")
+    manifests = [config_map("settings", MODE="sale"), secret("keys", key="k1"), shop]
+    if is_applied_first:
+        await podwire_cluster.apply(manifests)
+        await asyncio.sleep(60)  # the backoff of the failed pulls grows
+    async with podwire_cluster.serve(answering(describe), image="shop"):
+        await podwire_cluster.apply([*manifests, service("shop")])
+        await podwire_cluster.wait("deployment/shop", timeout=5)
+        answers = await ask(podwire_cluster, 30)
+    assert len({pod for pod, *_ in answers}) == 3
+    assert {(*rest,) for _, *rest in answers} == {("sale", "k1", "sale", "k1")}
+    assert "KEY" not in os.environ
+
+
+async def test_a_rollout_runs_the_code_of_both_tags(podwire_cluster: podwire.Cluster) -> None:
+    probe = {"httpGet": {"port": "http"}, "periodSeconds": 1, "initialDelaySeconds": 3}
+    fields = {"readinessProbe": probe}
+    fields["lifecycle"] = {"preStop": {"exec": {"command": ["/bin/sh", "-c", "sleep 2"]}}}
+    seen: list[str] = []
+    async with (
+        podwire_cluster.serve(answering(lambda: "old"), image="shop"),
+        podwire_cluster.serve(answering(lambda: "new"), image="acme/shop:v2"),
+    ):
+        await podwire_cluster.apply([deployment("shop", server(**fields), replicas=3)])
+        await podwire_cluster.apply(service("shop"))
+        await podwire_cluster.wait("deployment/shop")
+        second = server(IMAGE.replace("v1", "v2"), **fields)
+        await podwire_cluster.apply(deployment("shop", second, replicas=3))
+        rollout = asyncio.create_task(podwire_cluster.wait("deployment/shop"))
+        while not rollout.done():
+            seen += await ask(podwire_cluster, 4)
+            await asyncio.sleep(0.5)
+        await rollout
+        assert await ask(podwire_cluster, 10) == ["new"] * 10
+    assert "old" in seen[seen.index("new") :]
+
+
+async def test_the_manifest_decides_on_readiness(podwire_cluster: podwire.Cluster) -> None:
+    async def slow_start() -> web.Application:
+        await asyncio.sleep(8)
+        return answering(lambda: "up")()
+
+    wrong = server(readinessProbe={"httpGet": {"path": "/healthz", "port": 8000}})
+    async with podwire_cluster.serve(slow_start, image="shop"):
+        began_at = now()
+        await podwire_cluster.apply([deployment("shop", server()), service("shop")])
+        await podwire_cluster.wait("deployment/shop", "jsonpath={.status.readyReplicas}=1")
+        assert now() < began_at + 8  # without a probe, the pod is Ready too early
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == ["up"]
+        await podwire_cluster.apply(deployment("shop", wrong))
+        with pytest.raises(TimeoutError, match="statuscode: 404"):
+            await podwire_cluster.wait("deployment/shop")
+
+
+async def test_containers_of_one_image_get_their_own_programs(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    events = []
+
+    async def migrate() -> None:
+        await asyncio.sleep(1)
+        Path("/data/schema").write_text("7")  # noqa: ASYNC240
+        events.append("migrated")
+
+    async def work() -> None:
+        events.append(f"worker of {os.environ['ROLE']}")
+        await idle()
+
+    data = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+    shop = deployment(
+        "shop",
+        server(**data),
+        container("worker", args=["work"], env=[{"name": "ROLE", "value": "sidecar"}]),
+        initContainers=[container("migrate", command=["migrate"], **data)],
+        volumes=[{"name": "data", "emptyDir": {}}],
+    )
+    other = deployment("mail", container(args=["work"], env=[{"name": "ROLE", "value": "mail"}]))
+    schema = answering(Path("/data/schema").read_text)
+    async with (
+        podwire_cluster.serve(schema, image="shop", container="shop/web"),
+        podwire_cluster.serve(migrate, image="shop", container="migrate"),
+        podwire_cluster.serve(work, image="shop"),
+    ):
+        await podwire_cluster.apply([shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        await podwire_cluster.apply(other)
+        await podwire_cluster.wait("deployment/mail")
+        assert await ask(podwire_cluster) == ["7"]
+        assert events == ["migrated", "worker of sidecar", "worker of mail"]
+
+
+async def test_a_job_ends_with_its_program(podwire_cluster: podwire.Cluster) -> None:
+    def migrate() -> None:
+        if os.environ.get("BROKEN"):
+            raise KeyError("orders")
+
+    async with podwire_cluster.serve(migrate, image="shop", may_fail=KeyError):
+        await podwire_cluster.apply(job("good", server()))
+        await podwire_cluster.wait("job/good")
+        await podwire_cluster.apply(job("bad", server(env=[{"name": "BROKEN", "value": "1"}])))
+        with pytest.raises(podwire.PodwireError, match="it has failed"):
+            await podwire_cluster.wait("job/bad")
+
+
+@pytest.mark.parametrize(("volume", "kept"), [("emptyDir", [2, 1]), ("claim", [2, 3])])
+async def test_state_is_as_durable_as_its_volume(
+    podwire_cluster: podwire.Cluster, volume: str, kept: list[int]
+) -> None:
+    def count() -> int:
+        os.makedirs("/var/lib/shop", exist_ok=True)
+        with closing(sqlite3.connect("/var/lib/shop/orders.db")) as database, database:
+            database.execute("CREATE TABLE IF NOT EXISTS orders (id)")
+            database.execute("INSERT INTO orders VALUES (1)")
+            return int(database.execute("SELECT count(*) FROM orders").fetchone()[0])
+
+    source = {"persistentVolumeClaim": {"claimName": "data"}} if volume == "claim" else {volume: {}}
+    mounted = server(volumeMounts=[{"name": "data", "mountPath": "/var/lib/shop"}])
+    shop = deployment("shop", mounted, volumes=[{"name": "data", **source}])
+    async with podwire_cluster.serve(answering(count), image="shop"):
+        await podwire_cluster.apply([claim("data"), shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == [1]
+        async with podwire_cluster.crash("deployment/shop"):
+            pass
+        await podwire_cluster.wait("deployment/shop")
+        found = await ask(podwire_cluster)
+        shop["spec"]["template"]["metadata"]["annotations"] = {"restart": "1"}
+        await podwire_cluster.apply(shop)
+        await podwire_cluster.wait("deployment/shop")
+        assert [*found, *await ask(podwire_cluster)] == kept
+    assert not os.path.exists("/var/lib/shop")  # noqa: ASYNC240
+
+
+async def test_volumes_follow_their_source_and_reject_what_would_reach_the_host(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    def attempt() -> list[object]:
+        with pytest.raises(OSError, match="/etc/shop/mode") as written:
+            Path("/etc/shop/mode").write_text("mine")
+        with pytest.raises(podwire.UsageError, match=r"os.listdir\(\) on /etc/shop.*run"):
+            os.listdir("/etc/shop")
+        return [written.value.errno, Path("/etc/shop/mode").read_text()]
+
+    mounted = server(volumeMounts=[{"name": "settings", "mountPath": "/etc/shop"}])
+    shop = deployment("shop", mounted, volumes=[{"name": "settings", "configMap": {"name": "c"}}])
+    async with podwire_cluster.serve(answering(attempt), image="shop", may_fail=podwire.UsageError):
+        await podwire_cluster.apply([config_map("c", mode="a"), shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == [[errno.EROFS, "a"]]
+        await podwire_cluster.apply(config_map("c", mode="b"))
+        await asyncio.sleep(90)  # a kubelet reads the sources of volumes once a minute
+        assert await ask(podwire_cluster) == [[errno.EROFS, "b"]]
+
+
+async def test_a_built_in_image_returns_after_the_block(podwire_cluster: podwire.Cluster) -> None:
+    nginx = container(image="nginx", ports=[{"name": "http", "containerPort": 80}])
+    await podwire_cluster.apply([deployment("shop", nginx), service("shop")])
+    await podwire_cluster.wait("deployment/shop")
+    for answer in ("first", "second"):
+        async with podwire_cluster.serve(answering(lambda text=answer: text), image="nginx"):
+            await podwire_cluster.wait("deployment/shop")
+            assert await ask(podwire_cluster) == [answer]
+    await podwire_cluster.until(
+        lambda: podwire_cluster.logs("deployment/shop"), lambda log: "start worker" in log
+    )
+    await podwire_cluster.wait("service/shop", "served")
+    async with podwire_cluster.session() as http, http.get("http://shop/") as response:
+        assert "Welcome to nginx" in await response.text()
+
+
+async def test_the_code_returns_with_its_node(podwire_cluster: podwire.Cluster) -> None:
+    starts: list[float] = []
+
+    def create() -> web.Application:
+        starts.append(now())
+        return answering(lambda: len(starts))()
+
+    async with podwire_cluster.serve(create, image="shop"):
+        await podwire_cluster.apply([deployment("shop", server(), nodeName="node-1")])
+        await podwire_cluster.apply(service("shop"))
+        await podwire_cluster.wait("deployment/shop")
+        async with podwire_cluster.crash("node-1"):
+            pass
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == [2]
+
+
+async def test_different_commands_need_a_container(podwire_cluster: podwire.Cluster) -> None:
+    manifests = [deployment("shop", server()), deployment("mail", container(args=["work"]))]
+    began_at = now()
+    with pytest.raises(podwire.UsageError, match=r"container=.*\n.*mail/web: work\n.*shop/web"):  # noqa: PT012
+        async with podwire_cluster.serve(idle, image="shop"):
+            await podwire_cluster.apply(manifests)
+            await podwire_cluster.wait("deployment/shop")
+            await podwire_cluster.wait("deployment/mail")
+    assert now() < began_at + 5
+
+
+async def test_a_missing_image_and_unused_code_fail_with_their_names(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    with pytest.raises(podwire.UsageError, match=f"(?s)no pod.*'shpo'.*shop/web: {IMAGE}"):  # noqa: PT012
+        async with podwire_cluster.serve(idle, image="shpo"):
+            await podwire_cluster.apply([deployment("shop", server()), service("shop")])
+            for name, condition in (("deployment/shop", "ready"), ("service/shop", "served")):
+                began_at = now()
+                with pytest.raises(TimeoutError, match=f"{IMAGE} of container web.*'shpo'"):
+                    await podwire_cluster.wait(name, condition)
+                assert now() < began_at + 2
+
+
+async def test_a_missing_image_of_an_earlier_revision_fails_no_wait(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    await podwire_cluster.apply(deployment("shop", server()))
+    with pytest.raises(TimeoutError, match="will never be ready"):
+        await podwire_cluster.wait("deployment/shop")
+    probe = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 5}
+    await podwire_cluster.apply(deployment("shop", server("nginx", readinessProbe=probe)))
+    assert (await podwire_cluster.wait("deployment/shop"))["status"]["readyReplicas"] == 1
+
+
+async def test_arguments_are_checked(podwire_cluster: podwire.Cluster) -> None:
+    wrong: list[tuple[dict[str, Any], str]] = [
+        ({}, "pass name=.*or image="),
+        ({"name": "a", "container": "b"}, "container= needs image="),
+        ({"image": "shop", "name": "a", "replicas": 2}, "remove name=, replicas="),
+        ({"image": "Shop Web"}, "is no image name"),
+        ({"image": "shop", "port": "80"}, "port must be"),
+    ]
+    for arguments, message in wrong:
+        with pytest.raises(podwire.UsageError, match=message):
+            async with podwire_cluster.serve(idle, **arguments):
+                pass
+    with pytest.raises(podwire.UsageError, match="the same containers"):
+        async with (
+            podwire_cluster.serve(idle, image="shop"),
+            podwire_cluster.serve(idle, image="example.com/shop"),
+        ):
+            pass
