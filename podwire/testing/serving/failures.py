@@ -18,8 +18,8 @@ from podwire.testing.instances.instance import (
     reporting_rejection,
 )
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.asgi import LIFESPAN_TASK
 from podwire.testing.serving.network.errors import RUN
+from podwire.testing.serving.programs import LIFESPAN_TASK
 from podwire.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:

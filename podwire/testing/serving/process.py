@@ -19,12 +19,11 @@ from podwire.testing.instances.holdings import LOOP_HOLDINGS, THREAD_HOLDINGS
 from podwire.testing.instances.instance import CURRENT, State, outside_pods, rejection
 from podwire.testing.instances.verdict import Run
 from podwire.testing.serving import crash, exit_handlers, files, signals, stragglers
-from podwire.testing.serving.asgi import LIFESPAN_TASK
 from podwire.testing.serving.blocked_loop import LoopCall
 from podwire.testing.serving.failures import MAIN_TASK
 from podwire.testing.serving.network.errors import RUN, owner_name
 from podwire.testing.serving.network.pod import kernel_task
-from podwire.testing.serving.programs import is_application, is_function, started
+from podwire.testing.serving.programs import LIFESPAN_TASK, is_application, is_function, started
 from podwire.testing.serving.teardown import unwind
 
 if TYPE_CHECKING:

@@ -32,7 +32,10 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 _Application = web.Application | AsgiApp | WsgiApp | StreamHandler
 Program = _Application | Callable[[], object]
+ProtocolFactory = Callable[[], asyncio.Protocol]
 
+# The name of the task that runs the lifespan of an ASGI application.
+LIFESPAN_TASK: Final = "asgi.lifespan"
 # How long requests may continue when the test has left the program.
 SHUTDOWN_S: Final = 0.5
 # How long ``aiohttp.web.run_app`` lets them continue after SIGTERM.
@@ -67,25 +70,27 @@ def _check_application(program: object) -> None:
         )
 
 
-@contextlib.asynccontextmanager
-async def started(application: Any) -> AsyncGenerator[Callable[[], asyncio.Protocol]]:
+def started(application: Any) -> contextlib.AbstractAsyncContextManager[ProtocolFactory]:
     """Run an application's startup and shutdown hooks around a block, which gets its protocol."""
     _check_application(application)
-    is_asgi, is_adapted = False, not isinstance(application, web.Application)
-    if is_adapted:
-        if is_asgi := len(_parameters(application) or ()) == 3:
-            from podwire.testing.serving.asgi import asgi_application
+    if isinstance(application, web.Application):
+        return _started_on_aiohttp(application, is_wsgi=False)
+    if len(_parameters(application) or ()) == 3:
+        from podwire.testing.serving.uvicorn_server import started_on_uvicorn
 
-            application = asgi_application(application)
-        elif _is_wsgi(application):
-            from podwire.testing.serving.wsgi import wsgi_application
+        return started_on_uvicorn(application)
+    if _is_wsgi(application):
+        from podwire.testing.serving.wsgi import wsgi_application
 
-            application = wsgi_application(application)
-        else:
-            yield functools.partial(_stream_protocol, application)
-            return
-    # A disconnect never cancels the application's code; the ASGI adapter reports it as an event.
-    runner = web.AppRunner(application, handler_cancellation=is_asgi, shutdown_timeout=SHUTDOWN_S)
+        return _started_on_aiohttp(wsgi_application(application), is_wsgi=True)
+    return contextlib.nullcontext(functools.partial(_stream_protocol, application))
+
+
+@contextlib.asynccontextmanager
+async def _started_on_aiohttp(
+    application: web.Application, *, is_wsgi: bool
+) -> AsyncGenerator[ProtocolFactory]:
+    runner = web.AppRunner(application, shutdown_timeout=SHUTDOWN_S)
     parts = _applications(application)
     with _reopened(parts):
         await runner.setup()
@@ -98,7 +103,7 @@ async def started(application: Any) -> AsyncGenerator[Callable[[], asyncio.Proto
         yield functools.partial(stoppable_protocol, runner.server)
         if is_terminating():
             assign("aiohttp.web.AppRunner: _shutdown_timeout", runner, RUN_APP_SHUTDOWN_S)
-            if is_adapted:
+            if is_wsgi:
                 await _drain(runner, runner.server, busy)
     finally:
         if is_dead():
@@ -112,7 +117,7 @@ async def started(application: Any) -> AsyncGenerator[Callable[[], asyncio.Proto
 async def _drain(
     runner: web.AppRunner, server: web.Server, busy: dict[object, asyncio.Event]
 ) -> None:
-    """Finish requests as uvicorn and gunicorn do; aiohttp's shutdown stops reading their bodies."""
+    """Finish requests as Gunicorn does; aiohttp's shutdown stops reading their bodies."""
     for connection in server.connections:
         if connection not in busy:
             connection.force_close()
