@@ -37,6 +37,7 @@ from podwire.testing.serving.calls import bind_call, call_in_pod
 from podwire.testing.serving.host_access import Forwarder
 from podwire.testing.serving.host_health import last_output
 from podwire.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
+from podwire.testing.serving.modules.import_string import separate_modules
 from podwire.testing.serving.network.hooks import intercepting
 from podwire.testing.serving.network.processes import program_names
 from podwire.testing.serving.process import check_startup_timeout
@@ -97,6 +98,9 @@ class ClusterPrograms(ClusterObjects):
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
+        A string such as ``"shop.main:app"`` names the program, and each start of a container
+        imports the project's modules again.  An object shares its modules with the test.
+
         ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
         or a function without arguments, which is called for each replica and each restart.  It
         returns one of these, listens on ``port`` itself, or is a worker without a ``port``.  The
@@ -136,6 +140,7 @@ class ClusterPrograms(ClusterObjects):
                 await client.get(SERVICEACCOUNTS, namespace, service_account)
         async with contextlib.AsyncExitStack() as stack:
             watch = stack.enter_context(self._supervision.watching("serve", expected))
+            stack.enter_context(separate_modules(program))
             stack.callback(self._chaos.teardown.end)
             await self._check_name_is_free(name, namespace)
             service = await self._service_for(stack, wanted)

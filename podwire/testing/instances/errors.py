@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.installation import EMULATOR, IMPORT_ROOT
+from podwire.testing.instances.imports import is_in_shared_import
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -55,7 +56,7 @@ class ErrorLog:
         frames = traceback.extract_stack()[-2::-1]
         own = [*itertools.takewhile(lambda each: not each.filename.endswith(_LOOP_FILE), frames)]
         # Libraries probe the host while they are imported, as urllib3 does for IPv6.
-        if not any(each.filename.startswith("<frozen importlib") for each in own):
+        if not is_in_shared_import():
             callers = [each for each in own if not each.filename.startswith(_PODWIRE)]
             stack = "".join(traceback.format_list(callers[:MAX_FRAMES][::-1])).rstrip()
             self._add_failure(str(error), error, f"Rejected call in pod {self._pod}:\n{stack}")

@@ -130,7 +130,7 @@ def _users_variables(target: Any) -> list[object] | None:
         found = [target.__closure__, target.__defaults__, target.__kwdefaults__, module]
         # A module may have been executed without being registered.
         return [*found, *data_in(target.__globals__)] if _is_unlisted(target, module) else found
-    if cls is types.ModuleType:
+    if issubclass(cls, types.ModuleType):
         variables = vars(target)
         if not _is_users(variables.get("__file__") or "<none>"):
             return []

@@ -35,10 +35,17 @@ class LoopCall:
     """One call of a function, which draws a warning after ``slow_s``, and fails at ``limit_s``."""
 
     def __init__(
-        self, instance: Instance, function: Any, port: int | None, slow_s: float, limit_s: float
+        self,
+        instance: Instance,
+        function: Any,
+        port: int | None,
+        slow_s: float,
+        limit_s: float,
+        advice: str = ON_THE_LOOP,
     ) -> None:
         self._instance, self._function, self._port = instance, function, port
         self._slow_s, self._limit_s = slow_s, limit_s
+        self._advice = advice
         self._began = time.monotonic()
         # The sum of the expired timeouts: without threads, they do not advance virtual time.
         self._expired_s = 0.0
@@ -52,7 +59,7 @@ class LoopCall:
             with PatchSet({"time: sleep": self._sleep}, redirect_builtins=True).installed():
                 return self._function()
         except RuntimeError as error:
-            error.add_note(ON_THE_LOOP)
+            error.add_note(self._advice)
             raise
         finally:
             self._instance.wait_on_loop = None
@@ -87,10 +94,10 @@ class LoopCall:
     def _check_duration(self, ahead_s: float) -> None:
         waited_s = max(time.monotonic() - self._began, self._expired_s) + ahead_s
         if waited_s > self._limit_s:
-            raise UsageError(f"{self._function!r} does not return. {ON_THE_LOOP}")
+            raise UsageError(f"{self._function!r} does not return. {self._advice}")
         if waited_s > self._slow_s and not self._has_warned:
             self._has_warned = True
-            LOG.warning("%r blocks the event loop. %s", self._function, ON_THE_LOOP)
+            LOG.warning("%r blocks the event loop. %s", self._function, self._advice)
 
     def _check_listening(self) -> None:
         if not self._is_listening():
@@ -99,7 +106,7 @@ class LoopCall:
             self._listening_since = time.monotonic()
         elif time.monotonic() - self._listening_since >= LISTENING_S:
             problem = f"listens on port {self._port}, but does not return"
-            raise UsageError(f"{self._function!r} {problem}. {ON_THE_LOOP}")
+            raise UsageError(f"{self._function!r} {problem}. {self._advice}")
 
     def _is_listening(self) -> bool:
         return any(

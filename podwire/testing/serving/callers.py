@@ -66,20 +66,6 @@ def _served_part(stack: Iterable[FrameType]) -> list[FrameType]:
     return frames
 
 
-def module_being_imported() -> str | None:
-    """Return the file of the innermost module whose import makes the current call, if any."""
-    file = None
-    for frame, _ in traceback.walk_stack(sys._getframe()):
-        code = frame.f_code
-        if code.co_filename.startswith("<frozen importlib"):
-            return file
-        if code.co_name == "<module>":
-            file = code.co_filename
-        elif code.co_qualname == "Handle._run":  # the event loop itself may run inside an import
-            break
-    return None
-
-
 def calling_module() -> str:
     """Return the name of the module that has called a patched function."""
     for frame, _ in traceback.walk_stack(sys._getframe()):

@@ -45,6 +45,8 @@ def abandon(instance: Instance, program: object, sockets: list[Any]) -> asyncio.
     # Only weak references may lead to a waiting task.
     roots += freezer.tasks(instance.loop, CURRENT, instance)
     roots += [attributes for _, attributes in list(instance.thread_locals.values())]
+    if instance.modules is not None:
+        roots += instance.modules.values()
     has_running_threads = THREAD.simulation is None and bool(instance.threads)
     instance.remains.loops.append(instance.loop)
     living = functools.partial(held_by_the_living, instance.loop, instance.threads)

@@ -1,8 +1,8 @@
 """Gives each instance its own ``os.environ``: its container's variables on top of the host's.
 
-A change made while a module is imported applies to the whole process.  Each real process would
-repeat that import, but here only the first pod executes it.  ``loaded_settings`` handles other code
-that runs only once.
+A change made while a shared module is imported applies to the whole process.  Each real process
+would repeat that import, but here only the first pod executes it.  ``loaded_settings`` handles
+other code that runs only once.
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ import functools
 import os
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.testing.instances.imports import shared_module_being_imported
 from podwire.testing.instances.instance import CURRENT
 from podwire.testing.patches.installer import Hook, PatchSet
 from podwire.testing.serving import audit, loaded_settings
-from podwire.testing.serving.callers import module_being_imported, served_frames
+from podwire.testing.serving.callers import served_frames
 from podwire.testing.serving.network.errors import rejected
 
 if TYPE_CHECKING:
@@ -104,7 +105,7 @@ def _before_clearing(_event: str, _args: tuple[Any, ...]) -> None:
 
 
 def _is_shared(instance: Instance, name: str) -> bool:
-    return name not in instance.variables and module_being_imported() is not None
+    return name not in instance.variables and shared_module_being_imported() is not None
 
 
 def _keys(original: Hook, environ: Any) -> Iterator[Any]:

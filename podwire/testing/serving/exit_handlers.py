@@ -7,9 +7,10 @@ import sys
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.errors import is_users
+from podwire.testing.instances.imports import shared_module_being_imported
 from podwire.testing.instances.instance import State, in_pods
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.callers import calling_module, module_being_imported
+from podwire.testing.serving.callers import calling_module
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -19,7 +20,7 @@ def _is_for_process() -> bool:
     """Return whether a library registers a handler for state that all pods and the test share."""
     if calling_module().partition(".")[0] in sys.stdlib_module_names:
         return True  # such as that of weakref.finalize, which is registered on first use
-    imported = module_being_imported()
+    imported = shared_module_being_imported()
     return imported is not None and not is_users(imported)
 
 

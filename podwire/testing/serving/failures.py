@@ -36,7 +36,7 @@ def explain_failed_start(error: BaseException, pod: str) -> None:
     is_explained = isinstance(error, PodwireError | OSError) or not isinstance(error, Exception)
     if files and is_installed(files[-1]) and not is_explained:
         error.add_note(
-            "Served code shares its modules with the test, other pods and earlier starts. If this "
+            "Served code shares libraries with the test, other pods and earlier starts. If this "
             f"library needs the main thread, or needs a new process each time, {RUN}."
         )
 

@@ -19,6 +19,7 @@ import os
 import weakref
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.testing.instances.imports import is_private
 from podwire.testing.instances.instance import outside_pods
 from podwire.testing.serving import control_flow
 from podwire.testing.serving.callers import awaiting_frames, is_installed, served_frames
@@ -65,7 +66,7 @@ def note_change(instance: Instance, name: str, value: str | None) -> None:
     frames = served_frames() + awaiting_frames(instance)
     if (loader := _find_loader(frames)) is None:
         _PRIVATE.pop((name, instance.workload), None)
-        if value is not None and frames:
+        if value is not None and frames and not any(map(is_private, frames)):
             _PRIVATE[name, instance.workload] = [(each.f_code, each.f_lineno) for each in frames]
         if len(_PRIVATE) > MAX_VARIABLES:
             del _PRIVATE[next(iter(_PRIVATE))]
@@ -90,6 +91,8 @@ def inherited(instance: Instance, name: str) -> Setting | None:
     setting = by_workload[workload]
     if setting.of_test != _value_of_test(name) or setting.loader in _HAS_RUN.get(instance, ()):
         return None
+    if instance.modules is not None and not is_installed(setting.loader.co_filename):
+        return None  # it has its own copy of that loader
     frames = served_frames()
     if setting.loader.co_flags & inspect.CO_COROUTINE:
         frames += awaiting_frames(instance)
@@ -128,6 +131,8 @@ def _find_loader(frames: list[FrameType]) -> FrameType | None:
     assigned: set[str] = set()
     for frame in frames:
         code = frame.f_code
+        if is_private(frame):
+            continue  # each container has its own caches and flags
         if is_installed(code.co_filename):
             # The methods of frameworks test and set attributes for each request.
             flags = control_flow.assigned_names(code, ["STORE_GLOBAL"])

@@ -8,9 +8,9 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.holdings import LOOP_HOLDINGS
+from podwire.testing.instances.imports import shared_module_being_imported
 from podwire.testing.instances.instance import in_pods
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.callers import module_being_imported
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def _create(instance: Instance, original: Hook, handler: Any, /, *args: Any, **kw: Any) -> None:
     original(handler, *args, **kw)
-    if module_being_imported() is None:  # otherwise, later instances use it too
+    if shared_module_being_imported() is None:  # otherwise, later instances use it too
         LOOP_HOLDINGS.add(handler, instance, _skip_at_exit)
 
 

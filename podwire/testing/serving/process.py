@@ -22,9 +22,11 @@ from podwire.testing.serving import crash, exit_handlers, files, signals, stragg
 from podwire.testing.serving.asgi import LIFESPAN_TASK
 from podwire.testing.serving.blocked_loop import LoopCall
 from podwire.testing.serving.failures import MAIN_TASK
+from podwire.testing.serving.modules import separation
+from podwire.testing.serving.modules.import_string import IMPORT_ADVICE, ImportString
 from podwire.testing.serving.network.errors import RUN, owner_name
 from podwire.testing.serving.network.pod import kernel_task
-from podwire.testing.serving.programs import is_application, is_function, started
+from podwire.testing.serving.programs import check_program, is_application, is_function, started
 from podwire.testing.serving.teardown import unwind
 
 if TYPE_CHECKING:
@@ -96,7 +98,7 @@ class Process:
         self._addresses: dict[int, str] = {}
         # Set when native code has tried to listen on the port, so that waiting cannot help.
         self._unservable: UsageError | None = None
-        self._is_application = not is_function(program)
+        self._is_application = not (isinstance(program, str) or is_function(program))
         is_virtual = isinstance(instance.loop, SimLoop)
         default_s = STARTUP_TIMEOUT_VIRTUAL_S if is_virtual else STARTUP_TIMEOUT_S
         self._limit_s = startup_timeout_s or default_s
@@ -179,6 +181,8 @@ class Process:
             self._ready.set_result(None)
 
     async def _run(self) -> None:
+        if isinstance(self._program, str):
+            self._import(ImportString(self._program))
         result: Any = self._program
         if not self._is_application:
             is_blocking = self._port is None and not inspect.iscoroutinefunction(result)
@@ -195,6 +199,16 @@ class Process:
         async with started(result) as self.protocol:
             self._ready.set_result(None)
             await self._stopping.wait()
+
+    def _import(self, source: ImportString) -> None:
+        """Replace an import string with the program in this instance's copy of its module."""
+        self.instance.modules = separation.new_table()
+        limits = self._slow_s, self._limit_s
+        program = LoopCall(self.instance, source, self._port, *limits, IMPORT_ADVICE).run()
+        if isinstance(program, str):
+            raise UsageError(f"{self._program!r} names a string: name an application or a function")
+        check_program(program, self._port, overlaps=False)
+        self._program, self._is_application = program, not is_function(program)
 
     def _call(self) -> Any:
         return LoopCall(self.instance, self._program, self._port, self._slow_s, self._limit_s).run()

@@ -31,7 +31,7 @@ AsgiApp = Callable[
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 _Application = web.Application | AsgiApp | WsgiApp | StreamHandler
-Program = _Application | Callable[[], object]
+Program = str | _Application | Callable[[], object]
 
 # How long requests may continue when the test has left the program.
 SHUTDOWN_S: Final = 0.5
@@ -41,7 +41,7 @@ RUN_APP_SHUTDOWN_S: Final = 60.0
 
 def check_program(program: object, port: int | None, *, overlaps: bool) -> None:
     """Raise UsageError if ``program`` cannot be served, or not in pods that run concurrently."""
-    if is_function(program):
+    if isinstance(program, str) or is_function(program):
         return
     _check_application(program)
     if port is None:

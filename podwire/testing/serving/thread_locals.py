@@ -18,10 +18,10 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.thread_locals import constructor_arguments
+from podwire.testing.instances.imports import shared_module_being_imported
 from podwire.testing.instances.instance import CURRENT
 from podwire.testing.instances.shared_local import SharedLocal
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.callers import module_being_imported
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -55,7 +55,7 @@ def _is_for_process(local: threading.local) -> bool:
     cls = type(local)
     if cls is not threading.local and cls.__module__.partition(".")[0] in sys.stdlib_module_names:
         return True  # such as asyncio's record of the event loop
-    return _is_being_constructed(local) or module_being_imported() is not None
+    return _is_being_constructed(local) or shared_module_being_imported() is not None
 
 
 def _is_being_constructed(local: threading.local) -> bool:

@@ -7,6 +7,7 @@ import random
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.testing.instances.imports import is_private
 from podwire.testing.patches.installer import PatchSet
 from podwire.testing.simulation.membership import THREAD
 
@@ -44,10 +45,12 @@ def _source() -> random.Random | None:
         frame = frame.f_back
     if frame is not None and str(frame.f_globals.get("__name__")).startswith(_REAL_ENTROPY):
         return None
-    # What a module draws during its import outlives the simulation, and is drawn only once.
+    # What a shared module draws during its import outlives the simulation, and is drawn only once.
     while frame is not None and frame.f_code is not type(simulation).run.__code__:
         if frame.f_code.co_name == "_find_and_load":
             return None
+        if frame.f_code.co_name == "<module>" and is_private(frame):
+            break
         frame = frame.f_back
     return simulation.entropy
 

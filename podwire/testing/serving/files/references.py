@@ -61,7 +61,7 @@ def numbers_in_users_modules() -> set[int]:
     """Return the integers in the variables of the code under test, which may be descriptors."""
     numbers: set[int] = set()
     for module in list(sys.modules.values()):
-        variables = vars(module) if type(module) is types.ModuleType else {}
+        variables = vars(module) if issubclass(type(module), types.ModuleType) else {}
         if is_users(variables.get("__file__") or "<none>"):
             values = list(variables.values())
             values += gc.get_referents(*values)  # attributes and items
