@@ -38,6 +38,7 @@ from podwire.testing.serving.host_access import Forwarder
 from podwire.testing.serving.host_health import last_output
 from podwire.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
 from podwire.testing.serving.modules.import_string import separate_modules
+from podwire.testing.serving.modules.shared_state import checking_shared_state
 from podwire.testing.serving.network.hooks import intercepting
 from podwire.testing.serving.network.processes import program_names
 from podwire.testing.serving.process import check_startup_timeout
@@ -95,11 +96,14 @@ class ClusterPrograms(ClusterObjects):
         startup_timeout: float | None = None,
         may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
+        shared: bool = False,
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
         A string such as ``"shop.main:app"`` names the program, and each start of a container
-        imports the project's modules again.  An object shares its modules with the test.
+        imports the project's modules again.  An object shares its modules with the test.  If its
+        replicas or restarts share a module's dict, list or set that it changes, the end of the
+        block raises ``UsageError``, unless ``shared`` is true.
 
         ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
         or a function without arguments, which is called for each replica and each restart.  It
@@ -140,6 +144,7 @@ class ClusterPrograms(ClusterObjects):
                 await client.get(SERVICEACCOUNTS, namespace, service_account)
         async with contextlib.AsyncExitStack() as stack:
             watch = stack.enter_context(self._supervision.watching("serve", expected))
+            stack.enter_context(checking_shared_state(program, watch, is_intended=shared))
             stack.enter_context(separate_modules(program))
             stack.callback(self._chaos.teardown.end)
             await self._check_name_is_free(name, namespace)

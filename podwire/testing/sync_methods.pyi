@@ -347,6 +347,7 @@ class SyncMethods:
         startup_timeout: float | None = None,
         may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
+        shared: bool = False,
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 

@@ -20,10 +20,15 @@ def section(page: str, heading: str | None = None) -> str:
 
 def listing(language: str, page: str, heading: str | None = None) -> str:
     """Return the joined code blocks of one language; fail if there is none."""
+    return "\n\n".join(listings(language, page, heading))
+
+
+def listings(language: str, page: str, heading: str | None = None) -> list[str]:
+    """Return the code blocks of one language; fail if there is none."""
     blocks = FENCE.finditer(section(page, heading))
     bodies = [block["body"] for block in blocks if block["language"] == language]
     assert bodies, f"docs/{page}.md has no {language} block under {heading or 'its title'}"
-    return "\n\n".join(bodies)
+    return bodies
 
 
 def assert_shown(output: str, page: str, heading: str | None = None) -> None:

@@ -14,6 +14,7 @@ container, which has separate thread pools, signal handlers, variables and in-cl
   libraries, which are rejected, as are child processes.
 - ``files`` keeps the file locks and SQLite connections of instances apart.  It releases them
   together with the files of C libraries, which it finds at each switch between instances.
+- ``modules`` gives the instances of an import string their own copies of the project's modules.
 - ``interpreter_exit`` keeps the exit handlers of packages away from a crashed pod's files.
 - ``stragglers`` interrupts the threads that do not stop by themselves, also after an exit.
 

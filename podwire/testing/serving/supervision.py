@@ -93,6 +93,8 @@ class Watch:
         self.loop = asyncio.get_running_loop()
         self._began_at = self.loop.time()
         self.records: list[ProgramRecord] = []
+        # The failures of the block as a whole, which ``may_fail`` cannot permit.
+        self.errors: list[Exception] = []
         # Later exits are effects of the teardown.
         self.ended_at = math.inf
 
@@ -133,7 +135,7 @@ class Watch:
             self.ended_at = at
 
     def failures(self) -> Iterator[_Failure]:
-        """Yield the failed assertions and rejected calls, and then the exits."""
+        """Yield the failed assertions and rejected calls, the exits, and the block's errors."""
         for record in self.records:
             for error, context in [*record.errors.failures.values()]:
                 if not self._expected.names(error):
@@ -151,6 +153,8 @@ class Watch:
                 yield self._exit_failure(
                     record, unrecovered[0], when if record.will_restart else ""
                 )
+        for each in self.errors:
+            yield _Failure(each, each, ())
 
     def _is_caused_by_failure(self, record: ProgramRecord, run: Run) -> bool:
         causes = [] if run.error is None else causes_of(run.error)

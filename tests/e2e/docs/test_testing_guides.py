@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.support.guide_sections import assert_shown, listing
+from tests.support.guide_sections import assert_shown, listing, listings
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.paths import PEERS, ROOT
 
@@ -31,10 +31,19 @@ web.run_app(app, port=8080)
 """
 
 
-@pytest.mark.parametrize("page", ["../README", "serving", "virtual-time"])
+@pytest.mark.parametrize("page", ["../README", "virtual-time"])
 def test_a_guide_passes_as_one_file(page: str, tmp_path: Path) -> None:
     source = listing("python", page)
     code, output = run_plain_pytest(tmp_path, {"test_guide.py": source}, "-W", "error")
+    assert code == 0, output
+    assert f"{source.count('def test_')} passed" in output
+
+
+def test_the_guide_to_serving_passes_with_its_module(tmp_path: Path) -> None:
+    shop, *tests = listings("python", "serving")
+    source = "\n\n".join(tests)
+    files = {"shop.py": shop, "test_guide.py": source}
+    code, output = run_plain_pytest(tmp_path, files, "-W", "error")
     assert code == 0, output
     assert f"{source.count('def test_')} passed" in output
 

@@ -32,6 +32,8 @@ _GUIDES: Final = (
     "docs/testing.md",
     "docs/virtual-time.md",
 )
+# The first listing of these pages is a separate file, which the others serve.
+_SERVED_MODULES: Final = {"docs/serving.md": "shop.py"}
 # The others need Compose, database servers, or minutes.
 _TESTS: Final = ("listings", "examples/own-network", "examples/testing")
 _IGNORED: Final = ("databases", "replicated", "search/test_redis_client.py")
@@ -56,8 +58,10 @@ def record(checkout: Checkout, archive: Path) -> list[str]:
     pages = read_pages(checkout.path)
     for path in _GUIDES:
         name = path.removeprefix("docs/").removesuffix(".md").replace("-", "_").lower()
-        module = "\n\n".join(listings(pages[path], "python"))
-        (source / f"listings/test_{name}.py").write_text(module)
+        blocks = [*listings(pages[path], "python")]
+        if path in _SERVED_MODULES:
+            (source / "listings" / _SERVED_MODULES[path]).write_text(blocks.pop(0))
+        (source / f"listings/test_{name}.py").write_text("\n\n".join(blocks))
     pack(source, archive)
     failures = _run(checkout, archive)
     assert not any(failures.values()), failures

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import importlib
 import os
@@ -15,7 +16,7 @@ import podwire
 from tests.support.projects import importable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from pathlib import Path
 
     type Project = Callable[[Mapping[str, str]], Any]
@@ -42,17 +43,16 @@ SHOP: Final = """
 
 
 @pytest.fixture
-def project(tmp_path: Path, request: pytest.FixtureRequest) -> Project:
+def project(tmp_path: Path) -> Iterator[Project]:
     """Return a function that writes a project, and returns the list in its test file."""
 
     def write(files: Mapping[str, str]) -> Any:
         defaults = {"test_probe.py": "SEEN = []", "shop/__init__.py": "", "shop/state.py": STATE}
-        block = importable(tmp_path, {**defaults, **files})
-        block.__enter__()
-        request.addfinalizer(lambda: block.__exit__(None, None, None))
+        stack.enter_context(importable(tmp_path, {**defaults, **files}))
         return importlib.import_module("test_probe").SEEN
 
-    return write
+    with contextlib.ExitStack() as stack:
+        yield write
 
 
 def shop_modules() -> dict[str, object]:
@@ -147,6 +147,17 @@ async def test_later_imports_and_lookups_find_the_containers_modules(
     async with podwire_cluster.serve("shop.main:main", name="shop", replicas=2):
         await podwire_cluster.until(lambda: len(seen) == 2)
     assert sorted(map(sorted, seen)) == [["shop-0"], ["shop-1"]]
+
+
+async def test_a_proxy_imports_its_module_for_a_use_but_not_for_a_search(
+    podwire_cluster: podwire.Cluster, project: Project
+) -> None:
+    project({"shop/main.py": SHOP})
+    async with podwire_cluster.serve("shop.main:main", name="shop"):
+        assert not hasattr(sys.modules["shop.main"], "__file__")
+        assert not hasattr(sys.modules["shop.main"], "plugin_hook")
+        assert sys.modules["shop"].state.ORDERS == []
+    assert shop_modules().keys() == {"shop", "shop.state"}
 
 
 async def test_circular_imports_work(podwire_cluster: podwire.Cluster, project: Project) -> None:

@@ -30,16 +30,14 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.files.descriptors import open_path
-from podwire.emulator.net.sim.host import current_host
 from podwire.testing.instances import activity, freezer
-from podwire.testing.instances.instance import CURRENT, State, outside_pods
+from podwire.testing.instances.instance import State, outside_pods
 from podwire.testing.serving.files import descriptors, locks
 from podwire.testing.serving.files.new_descriptors import NewDescriptors
 from podwire.testing.serving.network.errors import RUN, fail_once
 
 if TYPE_CHECKING:
     import asyncio
-    import contextvars
     from collections.abc import Generator
 
     from podwire.testing.instances.instance import Instance
@@ -80,11 +78,10 @@ def tracking_files(loop: asyncio.AbstractEventLoop) -> Generator[None]:
         yield
         return
     _FINDERS.append(_FINDERS[0] if _FINDERS else NewDescriptors())
-    freezer.observe(loop, CURRENT, _before_callback)
     try:
-        yield
+        with activity.following(loop):
+            yield
     finally:
-        freezer.stop_observing(loop, _before_callback)
         _FINDERS.pop()
         if not _FINDERS:
             _FILES.clear()
@@ -101,13 +98,6 @@ def note_event(event: str, target: Any) -> None:
         _STANDARD_PATHS[os.path.abspath(path)] = None
     if len(_STANDARD_PATHS) > MAX_STANDARD_PATHS:
         _STANDARD_PATHS.pop(next(iter(_STANDARD_PATHS.copy())), None)
-
-
-def _before_callback(context: contextvars.Context) -> None:
-    # CURRENT is None in Podwire's work for pods, and unset in the test and on simulated machines.
-    # Only pods and the test use native libraries, so most callbacks need no check.
-    if context.get(CURRENT, not context.get(current_host)):
-        activity.switch_to(context.get(CURRENT))
 
 
 def _find_new_files() -> None:

@@ -11,6 +11,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.errors import is_users
+from podwire.testing.serving.modules.proxy import copy_of_test
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -55,18 +56,30 @@ def _is_in_project(namespace_package: ModuleSpec) -> bool:
     return any(_is_users(f"{each}/") for each in directories)
 
 
-def is_applications(name: str, file: object) -> bool:
-    """Return whether a module is the project's, and is neither a test nor a helper of tests."""
-    if not isinstance(file, str) or not _is_users(file) or name in ("__main__", "__mp_main__"):
-        return False
-    if _is_test_module(file) or not TEST_DIRECTORIES.isdisjoint(name.split(".")):
-        return False
-    return TEST_DIRECTORIES.isdisjoint(Path(os.path.relpath(file)).parent.parts)
+def applications_modules() -> dict[str, dict[str, Any]]:
+    """Return the variables of the test's copies of the project's modules, except for tests."""
+    found: dict[str, dict[str, Any]] = {}
+    for name, module in sys.modules.copy().items():
+        variables = variables_of(copy_of_test(module))
+        file = variables.get("__file__")
+        if isinstance(file, str) and _is_users(file) and not _belongs_to_tests(name, file):
+            found[name] = variables
+    return found
 
 
-def is_library(file: object) -> bool:
-    """Return whether a module's ``__file__``, which a built-in module lacks, is a library's."""
-    return not (isinstance(file, str) and _is_users(file))
+def libraries_modules() -> list[dict[str, Any]]:
+    """Return the variables of the installed and the built-in modules."""
+    namespaces = [variables_of(each) for each in sys.modules.copy().values()]
+    return [each for each in namespaces if not _is_users(str(each.get("__file__") or "<none>"))]
+
+
+@functools.lru_cache(maxsize=MAX_CACHED_FILES)
+def _belongs_to_tests(name: str, file: str) -> bool:
+    """Return whether a module is a test, the script that runs it, or a helper of tests."""
+    if name in ("__main__", "__mp_main__") or _is_test_module(file):
+        return True
+    directories = Path(os.path.relpath(file)).parent.parts
+    return not TEST_DIRECTORIES.isdisjoint((*name.split("."), *directories))
 
 
 def _is_test_module(file: str) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+import weakref
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,22 +24,34 @@ def callers_table(of_test: ModuleTable) -> ModuleTable:
 
 
 class ModuleProxy(ModuleType):
-    """Forwards each access to the caller's copy of a module, which an import creates."""
+    """Forwards each access to the caller's copy of a module, which an import creates.
 
-    __slots__ = ("_place",)
+    If two threads begin the first import of a module concurrently, Python returns the proxy to the
+    second one without reading it.  That caller's copy is created when it uses the module.
+    """
 
-    def __init__(self, name: str, of_test: ModuleTable) -> None:
+    __slots__ = ("_first", "_place")
+
+    def __init__(self, name: str, of_test: ModuleTable, first: ModuleType) -> None:
         super().__init__(name)
         ModuleType.__setattr__(self, "_place", (name, of_test))
+        ModuleType.__setattr__(self, "_first", weakref.ref(first))
 
     def __getattribute__(self, attribute: str) -> Any:
         name, table = _locate(self)
         if attribute in _READ_BY_IMPORTS:
             return getattr(_load(self), attribute)
-        if name in table.modules:
-            return getattr(table.modules[name], attribute)
-        # Code that searches all of ``sys.modules`` must not import anything.
-        return ModuleType.__getattribute__(self, attribute)
+        if name not in table.modules and not _is_defined(self, attribute):
+            # Code that searches all of ``sys.modules`` must not import anything.
+            return ModuleType.__getattribute__(self, attribute)
+        module = table.modules[name] if name in table.modules else _load(self)
+        submodule = sys.modules.get(f"{name}.{attribute}")
+        if type(submodule) is not ModuleProxy:
+            return getattr(module, attribute)
+        value = getattr(module, attribute) if hasattr(module, attribute) else _load(submodule)
+        # The proxy of a subpackage does the same for the next part of a dotted name.
+        is_package = value is unwrapped(submodule) and hasattr(value, "__path__")
+        return submodule if is_package else value
 
     def __setattr__(self, attribute: str, value: object) -> None:
         setattr(_load(self), attribute, unwrapped(value))
@@ -58,9 +72,25 @@ def unwrapped(value: object) -> object:
     return table.modules.get(name, value)
 
 
+def copy_of_test(module: object) -> object:
+    """Return what an entry of ``sys.modules`` is for the test; None if only pods have it."""
+    if type(module) is not ModuleProxy:
+        return module
+    name, of_test = ModuleType.__getattribute__(module, "_place")
+    return of_test.modules.get(name)
+
+
 def _locate(proxy: ModuleProxy) -> tuple[str, ModuleTable]:
     name, of_test = ModuleType.__getattribute__(proxy, "_place")
     return name, callers_table(of_test)
+
+
+def _is_defined(proxy: ModuleProxy, attribute: str) -> bool:
+    """Return whether the source of the module defines a name, judging by its first copy."""
+    first = ModuleType.__getattribute__(proxy, "_first")()
+    if first is None or attribute.startswith("__"):
+        return False
+    return attribute in ModuleType.__getattribute__(first, "__dict__")
 
 
 def _load(proxy: ModuleProxy) -> object:

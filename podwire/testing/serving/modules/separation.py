@@ -33,7 +33,7 @@ class _Finder:
             spec = variables_of(module).get("__spec__")
             if spec is not None and is_separable(spec, self._named) and spec.name == name:
                 self.of_test.modules[name] = module
-                sys.modules[name] = ModuleProxy(name, self.of_test)
+                sys.modules[name] = ModuleProxy(name, self.of_test, module)
 
     def restore(self) -> None:
         """Leave only the test's modules in ``sys.modules``."""
@@ -89,7 +89,7 @@ class _Loader:
         spec = self._spec
         spec.loader = self._loader
         if sys.modules.get(spec.name) is module:
-            sys.modules[spec.name] = ModuleProxy(spec.name, self._of_test)
+            sys.modules[spec.name] = ModuleProxy(spec.name, self._of_test, module)
             callers_table(self._of_test).adopt(spec, module)
         elif spec.loader is not None:  # the caller imports by hand
             spec.loader.exec_module(module)
