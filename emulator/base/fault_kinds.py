@@ -140,7 +140,7 @@ _TABLE: Final = (
         "reset",
         "action",
         "reset the established TCP connections of pods or nodes",
-        options=("namespace",),
+        options=("namespace", "silent"),
         draws=(Draw("reset", 1),),
         lasts=False,
         unit="connection",

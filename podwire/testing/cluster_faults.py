@@ -247,6 +247,7 @@ class ClusterFaults(ClusterObjects):
         near: str,
         far: str | None = None,
         *,
+        silent: bool = False,
         namespace: str = "default",
         may_miss: bool = False,
     ) -> int:
@@ -256,9 +257,14 @@ class ClusterFaults(ClusterObjects):
         pods.  Without ``far``, all connections of ``near`` are reset.  Both ends see ECONNRESET,
         and new connections work.  If there are none, the test fails unless ``may_miss`` is true.
 
+        With ``silent=True``, neither end is notified, as after a failover or a NAT's timeout: both
+        keep their sockets, and all later segments of those connections are lost.  A request then
+        waits for the application's timeout, TCP keepalive, or the retransmission limit.
+
         Raises ``UsageError`` for an unknown name.
         """
-        return await self._act("reset", near, far, namespace, may_miss)
+        check_switches(silent=silent)
+        return await self._act("reset", near, far, namespace, may_miss, silent=silent)
 
     async def _injector(self) -> Injector:
         injector = await self._machines.injector(self._api.client)
@@ -267,7 +273,7 @@ class ClusterFaults(ClusterObjects):
         return injector
 
     async def _act(
-        self, name: str, near: str, far: str | None, namespace: str, may_miss: bool
+        self, name: str, near: str, far: str | None, namespace: str, may_miss: bool, *, silent: bool
     ) -> int:
         """Inject a kind of fault that happens once, and return its count."""
         __tracebackhide__ = True
@@ -276,11 +282,11 @@ class ClusterFaults(ClusterObjects):
         with python_remedies():
             injector = await self._injector()
             link = await injector.plan_action(kind, near, far, namespace)
-            async with self._effect_check(
-                Effects(name, f"{kind} of {link.link}"), may_miss
-            ) as check:
-                count = check.effects.count = await injector.act(kind, link)
-                self._journal.add(f"{kind}: {counted(count, kind.unit)} of {link.link}")
+            label = f"silent {kind}" if silent else kind.name
+            effects = Effects(name, f"{label} of {link.link}")
+            async with self._effect_check(effects, may_miss):
+                count = effects.count = await injector.act(kind, link, silent=silent)
+                self._journal.add(f"{label}: {counted(count, kind.unit)} of {link.link}")
         return count
 
     def _effect_check(self, effects: Effects, may_miss: bool) -> EffectCheck:

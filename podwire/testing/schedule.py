@@ -214,7 +214,7 @@ def _check_fields(kind: FaultKind, options: Mapping[str, Any]) -> None:
 
 def _check_options(kind: FaultKind, places: tuple[str, ...], options: dict[str, Any]) -> None:
     """Raise UsageError for everything that is invalid in any cluster."""
-    for name in ("one_way", "one"):
+    for name in ("one_way", "one", "silent"):
         if not isinstance(options.get(name, False), bool):
             raise UsageError(f"{name} must be true or false, got {options[name]!r}")
     check_text("namespace", namespace := options.get("namespace", "default"), "pass one name")

@@ -216,6 +216,7 @@ class SyncMethods:
         near: str,
         far: str | None = None,
         *,
+        silent: bool = False,
         namespace: str = "default",
         may_miss: bool = False,
     ) -> int:

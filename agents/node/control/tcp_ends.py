@@ -10,6 +10,7 @@ from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.real_connections import established, reset
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_loopback, parse_address
 from podwire.emulator.net.faults import LinkFault, from_json, machine
+from podwire.emulator.net.stack.sock.blackhole import Blackhole
 from podwire.emulator.net.wire import tcp
 
 if TYPE_CHECKING:
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.connections import Key
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
 
 
 def list_ends(call: Call, name: str, kernel: Kernel, services: Services) -> TcpEnds:
@@ -38,9 +41,10 @@ def list_ends(call: Call, name: str, kernel: Kernel, services: Services) -> TcpE
             "key": _encoded(key),
             "is_near": not targets.isdisjoint(link.near),
             "is_far": not targets.isdisjoint(link.far),
+            "is_blackholed": is_blackholed,
         }
         for ns, targets in places
-        for key in (*ns.sockets.established(), *_real(ns, services))
+        for key, is_blackholed in _sockets(ns, services)
         if not is_loopback(key[0])
     ]
     return {"ends": ends, "translations": [each for ns, _ in places for each in _translations(ns)]}
@@ -50,11 +54,13 @@ def _encoded(key: Iterable[int]) -> list[int | str]:
     return [format_ip(each) if each > IP_MAX else each for each in key]
 
 
-def _real(ns: NetNs, services: Services) -> list[tuple[int, int, int, int]]:
-    if not isinstance(ns.delivery, HostLink):
-        return []
-    found = services.host_namespaces().find(ns)
-    return [] if found is None else established(found.network)
+def _sockets(ns: NetNs, services: Services) -> Iterator[tuple[Key, bool]]:
+    """Yield the emulated and the real sockets, each with whether it is blackholed."""
+    for key, connection in ns.sockets.established().items():
+        yield key, connection.blackhole is not None
+    if isinstance(ns.delivery, HostLink) and (found := services.host_namespaces().find(ns)):
+        for key in established(found.network):
+            yield key, ns.delivery.is_blackholed(key)
 
 
 def _translations(ns: NetNs) -> Iterator[list[list[int | str]]]:
@@ -64,19 +70,42 @@ def _translations(ns: NetNs) -> Iterator[list[list[int | str]]]:
             yield [_encoded((way.src, way.sport, way.dst, way.dport)) for way in ways]
 
 
-async def reset_ends(call: Call, kernel: Kernel) -> None:
-    """Reset the listed sockets that still exist."""
-    real = []
-    for end in call.param("ends", list):
-        if end["netns"] and end["netns"] not in kernel.netns_names():
+def _find(ends: Iterable[TcpEnd], kernel: Kernel) -> Iterator[tuple[Key, TcpConnection | HostLink]]:
+    """Yield the emulated sockets that still exist, and the links to the real ones."""
+    names = {"", *kernel.netns_names()}
+    emulated: dict[NetNs, dict[Key, TcpConnection]] = {}
+    for end in ends:
+        if end["netns"] not in names:
             continue
         ns = kernel.netns(end["netns"]) if end["netns"] else kernel.root
         local, port, remote, remote_port = (
             parse_address(each) if isinstance(each, str) else each for each in end["key"]
         )
         key = (local, port, remote, remote_port)
-        if (connection := ns.sockets.established().get(key)) is not None:
-            connection.abort(linux.ECONNRESET)
+        if ns not in emulated:
+            emulated[ns] = ns.sockets.established()
+        if key in emulated[ns]:
+            yield key, emulated[ns][key]
         elif isinstance(ns.delivery, HostLink):
-            real.append(reset(ns.delivery, key))
+            yield key, ns.delivery
+
+
+async def reset_ends(call: Call, kernel: Kernel) -> None:
+    """Reset the listed sockets that still exist."""
+    real = []
+    for key, found in _find(call.param("ends", list), kernel):
+        if isinstance(found, HostLink):
+            real.append(reset(found, key))
+        else:
+            found.abort(linux.ECONNRESET)
     await asyncio.gather(*real)
+
+
+def blackhole_ends(call: Call, kernel: Kernel) -> None:
+    """Drop all later segments of the listed sockets, without notifying their programs."""
+    for name, blackhole in (("paired", Blackhole.INPUT), ("unpaired", Blackhole.BOTH)):
+        for key, found in _find(call.param(name, list), kernel):
+            if isinstance(found, HostLink):
+                found.blackhole(key, blackhole)
+            else:
+                found.blackhole = blackhole

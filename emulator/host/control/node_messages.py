@@ -328,6 +328,8 @@ class TcpEnd(TypedDict):
     key: list[int | str]
     is_near: bool
     is_far: bool
+    # Its connection has been reset silently.
+    is_blackholed: bool
 
 
 class TcpEnds(TypedDict):

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.host.linux.core.blackholes import Blackholes
 from podwire.emulator.host.linux.core.frames import (
     MAX_FRAME,
     ethernet_header,
@@ -22,6 +23,7 @@ from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.sock.blackhole import SILENT_RESET
 from podwire.emulator.net.stack.sock.call_log import CallLog
 from podwire.emulator.net.topology import NIC
 from podwire.emulator.net.wire import icmpv4, ip, tcp, udp
@@ -29,14 +31,19 @@ from podwire.emulator.net.wire.ipv4 import FRAGMENT_MASK
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.blackhole import Blackhole
+    from podwire.emulator.net.stack.sock.connections import Key
 
 # What is read in one turn of the event loop, so that a fast program does not stop the node's other
 # work: as many frames as a batch of the underlay, or four super-segments.
 MAX_FRAMES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 256 * 1024
+# How often the host's kernel is asked which blackholed sockets still exist.  Reading its tables
+# takes milliseconds, and a stale entry does no harm, because a SYN ends it.
+BLACKHOLE_SWEEP_S: Final = 10.0
 _OSPF: Final = 89
 
 
@@ -52,13 +59,15 @@ class HostLink(LocalDelivery):
         on_closed: Callable[[], None],
         has_ipv6: bool = False,
         has_server: Callable[[int, str], bool] = lambda port, protocol: False,
+        tcp_sockets: Callable[[], Iterable[Key]] = tuple,
     ) -> None:
         """Connect the link; ``on_closed`` is called when the link or the namespace is gone.
 
         ``has_ipv6`` means that the real side gets the namespace's IPv6 addresses.  ``has_server``
-        returns whether a real program listens on a port.
+        returns whether a real program listens on a port, and ``tcp_sockets`` their sockets.
         """
         self._has_server = has_server
+        self._tcp_sockets = tcp_sockets
         self._has_ipv6 = has_ipv6
         self._descriptor = descriptor
         self._ns = ns
@@ -69,6 +78,9 @@ class HostLink(LocalDelivery):
         self.lost = 0
         # By connection: gets a segment's sequence and ACK numbers, and returns its replacement.
         self.intercepted: dict[tuple[int, int, int, int], Callable[[int, int], bytes]] = {}
+        # None while there are none, which is cheap to check for each packet.
+        self._blackholes: Blackholes | None = None
+        self._sweep: asyncio.TimerHandle | None = None
         ns.sockets.real_calls = ns.sockets.real_calls or CallLog(ns.kernel.clock)
         self._calls = ProgramCalls(ns.sockets.real_calls)
         os.set_blocking(descriptor, False)
@@ -82,6 +94,8 @@ class HostLink(LocalDelivery):
         self._loop.remove_reader(self._descriptor)
         os.close(self._descriptor)
         self._descriptor = -1
+        if self._sweep is not None:
+            self._sweep.cancel()
         self._ns.delivery, self._ns.raw_receiver = self._ns.sockets, None
         self._on_closed()
 
@@ -89,6 +103,27 @@ class HostLink(LocalDelivery):
         """The emulated namespace is being deleted."""
         self.unplug()
         self._ns.sockets.close()
+
+    # -- silent resets -----------------------------------------------------------------------------
+
+    def blackhole(self, key: Key, blackhole: Blackhole) -> None:
+        """Drop the segments of a real program's socket for as long as it exists."""
+        if self._blackholes is None:
+            self._blackholes = Blackholes()
+            self._sweep = self._loop.call_later(BLACKHOLE_SWEEP_S, self._sweep_blackholes)
+        self._blackholes.add(key, blackhole)
+
+    def is_blackholed(self, key: Key) -> bool:
+        """Return whether the segments of a real program's socket are dropped."""
+        return self._blackholes is not None and key in self._blackholes.sockets
+
+    def _sweep_blackholes(self) -> None:
+        assert self._blackholes is not None
+        self._blackholes.keep_only(self._tcp_sockets())
+        if self._blackholes.sockets:
+            self._sweep = self._loop.call_later(BLACKHOLE_SWEEP_S, self._sweep_blackholes)
+        else:
+            self._blackholes = self._sweep = None
 
     # -- to the real programs ----------------------------------------------------------------------
 
@@ -99,6 +134,8 @@ class HostLink(LocalDelivery):
             self._reclaim_port(packet)
         if self._ns.sockets.wants(packet) or not self._may_pass(packet):
             return self._ns.sockets.deliver(packet)
+        if self._blackholes is not None and self._blackholes.drops_input(packet):
+            return SILENT_RESET
         if packet.dport in self._calls.awaited:
             self._calls.received(packet)
         return self._pass_on(packet)
@@ -185,6 +222,9 @@ class HostLink(LocalDelivery):
             self._calls.sent(Packet(data))
         if self.intercepted and (replacement := self._intercept(data)) is not None:
             data, gso_size = replacement, 0
+        if self._blackholes is not None and self._blackholes.drops_output(Packet(data)):
+            self._ns.count_drop(SILENT_RESET, Packet(data))
+            return
         is_group = destination == IP_MAX or (destination < IP_MAX and is_multicast(destination))
         # Routing daemons choose the interface of these packets, whatever the routes are.
         if is_group or (protocol == _OSPF and ttl == 1):

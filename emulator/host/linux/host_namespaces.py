@@ -161,7 +161,8 @@ class HostNamespaces:
         else:
             mac = bytes.fromhex(interface.mac)
             has_server = partial(real_connections.has_server, network)
-            HostLink(link_fd, ns, mac, loop, on_closed, self._has_ipv6, has_server)
+            tcp_sockets = partial(real_connections.tcp_sockets, network)
+            HostLink(link_fd, ns, mac, loop, on_closed, self._has_ipv6, has_server, tcp_sockets)
         self._host_namespaces[ns.name] = host_ns
         if self._timer is None:
             self._follow_later()

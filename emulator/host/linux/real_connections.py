@@ -41,6 +41,11 @@ def established(network: int) -> list[Key]:
     return _sockets(network, _ESTABLISHED)
 
 
+def tcp_sockets(network: int) -> list[Key]:
+    """Return its TCP sockets in all states."""
+    return _sockets(network, None)
+
+
 def listening(network: int, protocol: str = "tcp") -> list[tuple[int, int]]:
     """Return the addresses and ports of its listening "tcp" or unconnected "udp" sockets."""
     state = _LISTEN if protocol == "tcp" else _UNCONNECTED
@@ -62,11 +67,11 @@ def is_connection_of(pids: Iterable[int], local: tuple[int, int], remote_port: i
     return False
 
 
-def _sockets(network: int, state: int, protocol: str = "tcp") -> list[Key]:
+def _sockets(network: int, state: int | None, protocol: str = "tcp") -> list[Key]:
     for pid in programs_in((os.fstat(network).st_ino,), "net"):
         with contextlib.suppress(OSError):  # it has exited
             if table := read_tables(pid, protocol):
-                chosen = (each for each in table if each.state == state)
+                chosen = (each for each in table if state in (None, each.state))
                 return [(*_end(*each.local), *_end(*each.remote)) for each in chosen]
     return []
 

@@ -157,7 +157,8 @@ class Exercise:
             if entry.kind.lasts:
                 await injector.add(planned, replace=True)
             else:
-                await injector.act(entry.kind, planned[0])
+                silent = entry.options.get("silent", False)
+                await injector.act(entry.kind, planned[0], silent=silent)
         elif faults := injector.select(*step.arguments) if step.arguments else injector.faults():
             await injector.heal(faults)
         else:

@@ -250,12 +250,19 @@ def _add_action_arguments(parser: argparse.ArgumentParser, _: FaultKind) -> None
         help="one end of the connections: nodes, clients or pods, named as for 'podwire cut'",
     )
     parser.add_argument("far", metavar=_NAMES, nargs="?", help="the other end (default: any)")
+    parser.add_argument(
+        "--silent",
+        action="store_true",
+        help="notify neither end, and drop the connections' later segments, as after a failover "
+        "or a NAT's timeout (default: both ends get ECONNRESET)",
+    )
 
 
 async def _act(args: argparse.Namespace, kind: FaultKind, cluster: RunningCluster) -> int:
     injector = await cluster.injector(await cluster.status())
     link = await injector.plan_action(kind, args.near, args.far, args.namespace)
-    print(kind, counted(await injector.act(kind, link), kind.unit))
+    affected = counted(await injector.act(kind, link, silent=args.silent), kind.unit)
+    print(f"{kind} {affected} silently" if args.silent else f"{kind} {affected}")
     return 0
 
 

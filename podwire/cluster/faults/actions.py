@@ -101,26 +101,62 @@ def select_ends(
     return chosen, len(connections)
 
 
+class SilentReset(NamedTuple):
+    """The sockets to blackhole on each machine, and the number of their connections."""
+
+    paired: dict[str, list[TcpEnd]]
+    # No machine has listed their peers: the host, the control plane, or a node that hangs.
+    unpaired: dict[str, list[TcpEnd]]
+    connections: int
+
+
+def plan_silent_reset(listed: Mapping[str, TcpEnds], has_far: bool) -> SilentReset:
+    """Select the connections that still work."""
+    paired: dict[str, list[TcpEnd]] = {}
+    unpaired: dict[str, list[TcpEnd]] = {}
+    connections = [*filter(_is_working, _near_connections(listed, has_far))]
+    for sockets in connections:
+        chosen = paired if len(sockets) == 2 else unpaired
+        for machine, socket in sockets:
+            chosen.setdefault(machine, []).append(socket)
+    return SilentReset(paired, unpaired, len(connections))
+
+
+def _is_working(sockets: Iterable[tuple[str, TcpEnd]]) -> bool:
+    return not any(socket["is_blackholed"] for _, socket in sockets)
+
+
 def _inverse(key: list[int | str] | Key) -> Key:
     return (*key[2:], *key[:2])
 
 
-async def reset_connections(link: LinkFault, machines: RunningMachines) -> int:
+async def reset_connections(
+    link: LinkFault, machines: RunningMachines, *, silent: bool = False
+) -> int:
     """Reset the TCP connections between two groups of pods or machines, and return their number.
 
     Each node lists its sockets and its address translations.  With these, the two ends of a
     connection are matched, also through a Service, and each is reset where it is: even a partition
-    hides nothing.
+    hides nothing.  With ``silent``, the sockets stay, and lose all later segments.
     """
-    chosen, count = select_ends(await _list_ends(link, machines), bool(link.far))
+    listed = await _list_ends(link, machines)
+    if silent:
+        paired, unpaired, count = plan_silent_reset(listed, bool(link.far))
+        await machines.call(
+            paired | unpaired,
+            lambda name, node: node.blackhole_ends(paired.get(name, []), unpaired.get(name, [])),
+        )
+        return count
+    chosen, count = select_ends(listed, bool(link.far))
     await machines.call(chosen, lambda name, client: client.reset_ends(chosen[name]))
     return count
 
 
 async def list_connections(link: LinkFault, machines: RunningMachines) -> list[Connection]:
-    """Return the connections that ``reset_connections`` would reset."""
+    """Return the connections of a link that have not been reset silently."""
     found = []
-    for sockets in _near_connections(await _list_ends(link, machines), bool(link.far)):
+    listed = await _list_ends(link, machines)
+    for sockets in filter(_is_working, _near_connections(listed, bool(link.far))):
         own, *others = (socket["key"] for _, socket in sockets)
         ends = own[:2], others[0][:2] if others else own[2:]
         (port, server), (_, client) = sorted((int(port), _text_of(ip)) for ip, port in ends)

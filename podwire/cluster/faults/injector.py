@@ -84,12 +84,12 @@ class Injector(Planner):
         nodes = {each["name"] for each in self._status["nodes"]}
         return (await self.state()).active(nodes & self._unresponsive())
 
-    async def act(self, kind: FaultKind, link: LinkFault) -> int:
+    async def act(self, kind: FaultKind, link: LinkFault, *, silent: bool = False) -> int:
         """Apply an action to the connections of a link, and return how many it affected."""
         for target in link.targets:
             if target.kind == MACHINE:
                 self.check_reachable(target.name)
-        return await ACTIONS[kind.name](link, self._running(kind.name))
+        return await ACTIONS[kind.name](link, self._running(kind.name), silent=silent)
 
     async def connections(self) -> list[Connection]:
         """Return the established TCP connections of all working machines and their pods."""

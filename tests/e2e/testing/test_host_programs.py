@@ -268,6 +268,51 @@ async def test_idle_connections_between_programs_are_reset(running: Cluster) -> 
         await running.until(lambda: has("caller", "connected", 2), timeout=60)
 
 
+ECHO_SERVER = """
+import socketserver
+class Echo(socketserver.BaseRequestHandler):
+    def handle(self):
+        while data := self.request.recv(1):
+            print("got", data.decode(), flush=True)
+            self.request.send(data)
+socketserver.ThreadingTCPServer(("", 80), Echo).serve_forever()
+"""
+# Its second connection has the port of the first.
+IMPATIENT_CLIENT = """
+import os, socket, sys, time
+for word in (b"a", b"c"):
+    with socket.create_connection(("echo", 80), source_address=("", 5000)) as peer:
+        peer.send(word)
+        print("echoed", peer.recv(1).decode(), flush=True)
+        while word == b"c" or not os.path.exists(sys.argv[1]):
+            time.sleep(0.01)
+        peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 300)
+        peer.send(b"b")
+        try:
+            peer.recv(1)
+        except TimeoutError:
+            print("timed out", flush=True)
+"""
+
+
+async def test_programs_do_not_notice_a_silent_reset(running: Cluster, tmp_path: Path) -> None:
+    async def has(word: str) -> bool:
+        return word in await running.logs("impatient")
+
+    client = [sys.executable, "-c", IMPATIENT_CLIENT, str(tmp_path / "send")]
+    async with (
+        running.run([sys.executable, "-c", ECHO_SERVER], name="echo", port=80, **QUIET),
+        running.run(client, name="impatient", **QUIET),
+    ):
+        await running.until(lambda: has("echoed a"), timeout=60)
+        assert await running.reset("impatient", "service/echo", silent=True) == 1
+        assert await running.reset("impatient", "service/echo", silent=True, may_miss=True) == 0
+        (tmp_path / "send").touch()
+        await running.until(lambda: has("echoed c"), timeout=60)
+        assert await running.logs("impatient") == "echoed a\ntimed out\nechoed c\n"
+        assert "got b" not in await running.logs("echo")
+
+
 async def test_a_host_program_runs_as_a_pod(running: Cluster, tmp_path: Path) -> None:
     (tmp_path / "hello").write_text("from a file")
     server = [sys.executable, "-m", "http.server", "8080"]

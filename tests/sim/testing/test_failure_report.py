@@ -191,6 +191,27 @@ def test_the_cleanup_of_served_pods_is_not_a_cause() -> None:
     assert "prices" not in causes
 
 
+def test_a_silent_reset_explains_the_lost_request() -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while line := await reader.readline():
+            if line == b"\r\n":
+                writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    async def test(cluster: podwire.Cluster) -> None:
+        async with (
+            cluster.serve(respond, name="prices", port=80),
+            cluster.session(pod="shop", timeout=aiohttp.ClientTimeout(total=3)) as http,
+        ):
+            await (await http.get("http://prices/")).read()
+            await cluster.reset("shop", "prices", silent=True)
+            with pytest.raises(TimeoutError):
+                await http.get("http://prices/")
+
+    found = report_of(test)
+    assert "silent reset: 1 connection of" in found[TIMELINE]
+    assert "the connection was reset silently" in found["dropped packets"]
+
+
 def test_an_exit_follows_its_fault() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         async with (

@@ -14,14 +14,15 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.ip.family import family_of
-from podwire.emulator.net.stack.packet import Drop, IcmpError
+from podwire.emulator.net.stack.packet import Drop, IcmpError, Packet
+from podwire.emulator.net.stack.sock.blackhole import BOTH, SILENT_RESET
 from podwire.emulator.net.stack.sock.ports import pick_port
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.syn_cookies import (
     keyed_hash,
 )
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection
-from podwire.emulator.net.stack.sock.tcp_state import CLOSED, TIME_WAIT
+from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED, TIME_WAIT
 from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
 
@@ -210,15 +211,19 @@ class ConnectionTable:
             packet = emit_packet(src, dst, sport, dport, self._ident, segment, ttl)
             if connection.observer is not None:
                 connection.observer.transmitted(segment)
+            if connection.blackhole is BOTH:
+                self._ns.count_drop(SILENT_RESET, Packet(packet))
+                continue
             drop = self._ns.output(packet, gso_size=size, oif=device)
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)
         state = connection.state
-        if state is CLOSED:
-            self._forget(connection)
-            return
-        if state is TIME_WAIT:
-            self._keep_time_wait(connection)
+        if state is not ESTABLISHED:
+            if state is CLOSED:
+                self._forget(connection)
+                return
+            if state is TIME_WAIT:
+                self._keep_time_wait(connection)
         self._arm(connection)
 
     def _dropped(self, connection: TcpConnection, segment: Segment, drop: Drop) -> None:

@@ -9,8 +9,9 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.packet import Drop, DropReason
+    from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
     from podwire.emulator.net.stack.records import AddrInfo
+    from podwire.emulator.net.stack.skb import Skb
 
 
 class SocketNamespace(Protocol):
@@ -28,6 +29,9 @@ class SocketNamespace(Protocol):
 
     def output(self, data: bytes, *, gso_size: int = 0, oif: str = "") -> Drop | None:
         """Send a locally generated IP packet; a Drop explains why it was not sent."""
+
+    def count_drop(self, drop: Drop, carrier: Packet | Skb | None, device: str = "") -> Drop:
+        """Count a drop, and return it."""
 
     def source_address(self, dst: int, oif: str = "") -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""

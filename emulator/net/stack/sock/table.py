@@ -15,6 +15,7 @@ from podwire.emulator.net.addr import IP_MAX, V6, any_address, ip_version, mappe
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import TCP, UDP, Drop, DropReason
+from podwire.emulator.net.stack.sock.blackhole import SILENT_RESET
 from podwire.emulator.net.stack.sock.connections import (
     MAX_CONNECTIONS,
     Key,
@@ -304,19 +305,25 @@ class SocketTable(PassiveOpen, LocalDelivery):
             for listener in self.raw_listeners:
                 listener(packet)
             return self._deliver_to_listener(key, segment, None, scope_of(packet))
+        if connection.blackhole is not None:
+            is_syn = segment.flags & (SYN | ACK | RST) == SYN
+            if not is_syn or segment.seq == connection.initial_sequence()[1]:
+                return SILENT_RESET
+            connection.blackhole = None  # a new connection has its ports
         state = connection.state
-        if state is SYN_RECEIVED:
-            return self._deliver_to_half_open(key, connection, segment)
-        if state is CLOSED and segment.flags & ACK:
-            # It has just ended, and stays in the table until its last segments are sent.
-            return self._deliver_to_listener(key, segment, None, scope_of(packet))
-        if state is TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
-            # RFC 9293 section 3.10.7.4: a new connection may begin if its number is beyond the old.
-            ahead = (segment.seq - connection.rcv.next) & SEQ_MASK
-            if ahead < 0x80000000 and self._listener_of(key) is not None:
-                iss = (connection.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
-                self._forget(connection)
-                return self._deliver_to_listener(key, segment, iss, scope_of(packet))
+        if state is not ESTABLISHED:
+            if state is SYN_RECEIVED:
+                return self._deliver_to_half_open(key, connection, segment)
+            if state is CLOSED and segment.flags & ACK:
+                # It has just ended, and stays in the table until its last segments are sent.
+                return self._deliver_to_listener(key, segment, None, scope_of(packet))
+            if state is TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
+                # RFC 9293 section 3.10.7.4: a new connection's number must be beyond the old one's.
+                ahead = (segment.seq - connection.rcv.next) & SEQ_MASK
+                if ahead < 0x80000000 and self._listener_of(key) is not None:
+                    iss = (connection.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
+                    self._forget(connection)
+                    return self._deliver_to_listener(key, segment, iss, scope_of(packet))
         if packet.src in self.progress_at:
             before, now = (connection.snd.una, connection.rcv.next), self._clock()
             connection.receive_segment(segment, now=now)

@@ -11,13 +11,17 @@ import dns.message
 import pytest
 
 from podwire.agents.node.core.failed_calls import failed_calls
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.linux import host_link
+from podwire.emulator.host.linux.core.blackholes import Blackholes
 from podwire.emulator.host.linux.core.frames import HEADER, PLAIN, START, ethernet_header
 from podwire.emulator.host.linux.core.interface import interface_of
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.packet import UDP
+from podwire.emulator.net.stack.packet import UDP, DropReason
+from podwire.emulator.net.stack.sock.blackhole import Blackhole
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
 
@@ -44,7 +48,10 @@ class Wire:
         self.real.setblocking(False)
         self.ended = 0
         self.real_servers: set[tuple[int, str]] = set()
-        self.cable = HostLink(near.detach(), self.pod, MAC, loop, self._end, has_server=self._has)
+        self.real_sockets: set[tuple[int, int, int, int]] = set()
+        self.cable = HostLink(
+            near.detach(), self.pod, MAC, loop, self._end, False, self._has, self.real_sockets.copy
+        )
 
     def _has(self, port: int, protocol: str) -> bool:
         return (port, protocol) in self.real_servers
@@ -98,6 +105,55 @@ async def test_datagrams_go_to_the_socket_that_wants_them(wire: Wire) -> None:
     received = near.receive()
     assert received is not None
     assert received.data == b"again"
+
+
+KEY = (POD, 5000, FAR, 80)
+
+
+def inbound(flags: int) -> bytes:
+    return ipv4.build(FAR, POD, 6, tcp.Tcp(80, 5000, 1, 2, flags, 100).emit(FAR, POD))
+
+
+async def test_a_blackholed_socket_receives_nothing_before_a_new_syn(wire: Wire) -> None:
+    wire.cable.blackhole(KEY, Blackhole.INPUT)
+    for flags in (tcp.ACK, tcp.RST, tcp.FIN | tcp.ACK, tcp.SYN | tcp.ACK, tcp.SYN):
+        wire.other.output(inbound(flags))
+    async with asyncio.timeout(60):
+        assert await wire.receive() == inbound(tcp.SYN)
+    assert not wire.cable.is_blackholed(KEY)
+
+
+async def test_a_blackholed_socket_without_a_known_peer_sends_nothing(wire: Wire) -> None:
+    wire.cable.blackhole(KEY, Blackhole.BOTH)
+    for flags in (tcp.ACK, tcp.SYN):
+        wire.send(ipv4.build(POD, FAR, 6, tcp.Tcp(5000, 80, 1, 2, flags, 100).emit(POD, FAR)))
+    async with asyncio.timeout(60):
+        await wire.receive()  # the refusal of the SYN
+    assert wire.pod.drops[DropReason.LINK_BROKEN].packets == 1
+    assert wire.other.drops[DropReason.NO_SOCKET].packets == 1
+
+
+async def test_a_blackhole_ends_with_its_socket(
+    wire: Wire, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(host_link, "BLACKHOLE_SWEEP_S", 0.001)
+    other = (POD, 5001, FAR, 80)
+    wire.real_sockets.add(other)
+    for key in (KEY, other):
+        wire.cable.blackhole(key, Blackhole.INPUT)
+    for key in (KEY, other):
+        assert wire.cable.is_blackholed(key)
+        wire.real_sockets.discard(key)
+        async with asyncio.timeout(60):
+            while wire.cable.is_blackholed(key):
+                await asyncio.sleep(0)
+
+
+def test_blackholes_are_limited() -> None:
+    blackholes = Blackholes(limit=1)
+    blackholes.add(KEY, Blackhole.INPUT)
+    with pytest.raises(UsageError, match="at most 1 silently reset"):
+        blackholes.add((POD, 5001, FAR, 80), Blackhole.INPUT)
 
 
 async def test_a_listener_takes_no_segments_of_other_connections(wire: Wire) -> None:
