@@ -17,6 +17,7 @@ from podwire.agents.kubelet.core.environment import (
     command_line,
     container_environment,
     mount_path_in,
+    pod_variables,
     text_data,
 )
 from podwire.agents.kubelet.core.real_pods import host_directory
@@ -309,18 +310,17 @@ class PodContent:
         for kind, name in missing:
             objects[kind, name] = await self._get(kind, pod.namespace, name)
         objects = objects | self._reread.get(pod.uid, {})
-        env = container_environment(
+        variables = pod_variables(
             pod,
             spec,
             self._config,
-            image_env=with_home(spec, image),
             services=self._services.list(),
             lookup=lambda kind, name: objects.get((kind, name)),
-            hostname=sandbox.hostname,
             pod_ips=sandbox.ips,
         )
-        argv = command_line(spec, image.entrypoint, image.cmd, env)
-        sub_paths = [mount_path_in(mount, env) for mount in spec.mounts]
+        env = container_environment(variables, with_home(spec, image), sandbox.hostname)
+        argv = command_line(spec, image.entrypoint, image.cmd, variables)
+        sub_paths = [mount_path_in(mount, variables) for mount in spec.mounts]
         return Prepared(argv, env, self._files(pod, spec, image, sandbox, argv, sub_paths))
 
     def _files(

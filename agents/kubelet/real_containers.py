@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubelet.container import FROZEN, Container, Containers, ContainerStartError
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
+from podwire.agents.kubelet.core.mounts import in_mount_order, nested_mount_points
 from podwire.agents.kubelet.core.real_pods import (
     OUT_OF_MEMORY,
     capabilities_of,
@@ -27,6 +28,7 @@ from podwire.agents.kubelet.core.real_pods import (
     host_directory,
     memory_limit,
     runs_as_root,
+    signal_number,
     user_of,
     why_not_started,
 )
@@ -39,8 +41,8 @@ from podwire.agents.kubelet.volume_directories import directory_of, let_all_writ
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
+from podwire.emulator.host.linux.core.binds import Bind
 from podwire.emulator.host.linux.core.remedies import explain
-from podwire.emulator.host.linux.image_roots import Bind
 from podwire.emulator.host.linux.leftovers import kill_all_in, set_stopped
 from podwire.emulator.host.linux.root_ids import container_root, give_to, obstacle
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
@@ -169,6 +171,11 @@ class RealContainers(Containers):
             limited = {volume["name"] for volume in pod.volumes if size_limit(volume)}
             if names := ", ".join(sorted(mounted & limited)):
                 fields["warn"](f"emptyDir.sizeLimit is not emulated for real programs: {names}")
+            if (name := fields["image"].stop_signal) and signal_number(name) is None:
+                fields["warn"](
+                    f"the image's STOPSIGNAL {name!r} is invalid, so containerd could not stop the "
+                    "container; here it gets no signal before SIGKILL: correct the image"
+                )
             if warning := self.host_namespaces().warning_for(fields["sandbox"].ns):
                 fields["warn"](warning)
             return RealContainer(self, shares_processes=shares, **fields)
@@ -239,17 +246,20 @@ class RealContainer(Container):
             raise PodwireError(OWNED_BY_ROOT)
         if not self.argv:
             raise PodwireError("no command specified")
+        if not posixpath.isabs(self._directory):
+            raise PodwireError(f"Cwd must be an absolute path, got {self._directory!r}")
         image = self._image
         layers = [self._node.store.layer(each, image.first_user) for each in image.layers]
         self._held = self._node.store.hold(layers)
-        for name in ("upper", "work", "root", "files", "volumes"):
+        for name in ("upper", "work", "root", "files"):
             (self._folder / name).mkdir(parents=True)
         root = {
             "layers": os.fspath(self._node.store.layers_of(image.first_user)),
             "names": [each.name for each in layers],
             "state": os.fspath(self._folder),
-            "binds": self._binds(),
+            "binds": in_mount_order((*self._pod_volumes(), *self._node_files()), image.volumes),
             "read_only": self.spec.read_only_root,
+            "working_dir": self._directory,
         }
         give_to(self._node.owner, os.fspath(self._folder))
         sandbox = self.sandbox
@@ -282,17 +292,18 @@ class RealContainer(Container):
 
     def _words(self, argv: Sequence[str], *, tty: bool | None = None) -> dict[str, Any]:
         """Return the parameters, such as arguments and variables, that start a program here."""
+        tty = self.spec.tty if tty is None else tty
         return {
             "argv": [*argv],
-            "env": self._environment,
+            "env": {"TERM": "xterm", **self._environment} if tty else self._environment,
             "cwd": self._directory,
             "rights": self._rights,
             "group": os.fspath(self._group or ""),
-            "tty": self.spec.tty if tty is None else tty,
+            "tty": tty,
         }
 
-    def _binds(self) -> list[Bind]:
-        """Files and volumes of the pod."""
+    def _node_files(self) -> list[Bind]:
+        """Write the files that the node gives every container, and return their mounts."""
         found = []
         for number, name in enumerate(NODE_FILES):
             file = self._folder / "files" / str(number)
@@ -302,14 +313,15 @@ class RealContainer(Container):
             self._message_file.touch()
             self._message_file.chmod(0o666)  # its program may be any user
             found.append(Bind(os.fspath(self._message_file), "", self.spec.message_path, False))
-        if self.spec.read_only_root:
-            for number, name in enumerate(self._image.volumes):
-                folder = self._folder / "volumes" / str(number)
-                folder.mkdir()
-                found.append(Bind(os.fspath(folder), "", name, False))
+        return found
+
+    def _pod_volumes(self) -> list[Bind]:
+        """Prepare the directories of the pod's volumes, and return their mounts."""
+        found = []
+        mounts = self.files.mounts()
         pod = self.sandbox.sandbox_id[:24]
         group = self.spec.security.get("fsGroup") if self._image.first_user else None
-        for path, volume, sub_path, read_only in self.files.mounts():
+        for path, volume, sub_path, read_only in mounts:
             if path.startswith(TARGET_ROOT):
                 continue
             if volume.host_path:
@@ -326,6 +338,11 @@ class RealContainer(Container):
             else:
                 new = self._node.folder / f"{pod}-{id(volume):x}"
                 folder = directory_of(volume, new, self._node.remove, self._node.owner)
+            if volume.is_from_api and sub_path == "/":
+                # The kubelet creates them, because the runtime cannot write to such a volume.
+                for name in nested_mount_points(path, (each[0] for each in mounts)):
+                    with contextlib.suppress(FileExistsError):  # one of the volume's files
+                        (folder / name).mkdir(parents=True)
             # As in Kubernetes, content from the API server is read-only.
             is_fixed = read_only or volume.is_from_api
             owner = -1 if group is None else group
@@ -420,7 +437,7 @@ class RealContainer(Container):
 
     async def _stop_on_request(self) -> None:
         await self.stop.wait()
-        self._send((self._image.stop_signal or "TERM").removeprefix("SIG"))
+        self._send(self._image.stop_signal or "TERM")
 
     def set_frozen(self, is_frozen: bool) -> None:
         """Suspend or resume the container's host processes."""
@@ -431,8 +448,8 @@ class RealContainer(Container):
     def _send(self, name: str) -> bool:
         """Send a signal to its program, by name or number."""
         assert self._program is not None
-        number = int(name) if name.isdigit() else getattr(signal, f"SIG{name}", signal.SIGTERM)
-        self._kill(self._program.pid, number)
+        if (number := signal_number(name)) is not None:
+            self._kill(self._program.pid, number)
         return True
 
     def _kill(self, pid: int, number: int) -> None:

@@ -56,6 +56,8 @@ class VolumeFolder:
                 os.makedirs(target, exist_ok=True)
                 self._copy(path)
                 continue
+            if os.path.isdir(target) and not os.listdir(target):
+                continue  # the mount point of another volume, which hides this file
             self._written.add(path)
             part, offset = f"{target}.new", 0
             with open(part, "wb") as file:

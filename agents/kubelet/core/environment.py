@@ -1,7 +1,8 @@
 """A container's environment variables (pure).
 
-Order and precedence follow kubelet_pods.go makeEnvironmentVariables: image, services, envFrom,
-env; ``$(NAME)`` is expanded with earlier variables, as in third_party/forked/golang/expansion.
+Order and precedence follow kubelet_pods.go makeEnvironmentVariables: services, envFrom, env;
+``$(NAME)`` is expanded with earlier variables, as in third_party/forked/golang/expansion.  The
+image's variables and ``HOSTNAME`` are added later by the runtime, so no reference finds them.
 """
 
 from __future__ import annotations
@@ -67,14 +68,16 @@ def command_line(
     command: Sequence[str],
     env: Mapping[str, str],
 ) -> tuple[str, ...]:
-    """The argv: the pod's command and args over the image's entrypoint and command."""
+    """The argv: the pod's command and args over the image's entrypoint and command.
+
+    ``env`` are the pod's variables, which are expanded only in the pod's words.
+    """
+    words = tuple(expand(word, env) for word in (*container.command, *container.args))
     if container.command:
-        words = [*container.command, *container.args]
-    elif container.args:
-        words = [*entrypoint, *container.args]
-    else:
-        return (*entrypoint, *command)
-    return tuple(expand(word, env) for word in words)
+        return words
+    if tuple(entrypoint) == ("",):  # a Dockerfile's way to clear that of its base image
+        entrypoint = ()
+    return (*entrypoint, *(words or command))
 
 
 def service_environment(services: Iterable[Mapping[str, Any]], namespace: str) -> dict[str, str]:
@@ -149,24 +152,31 @@ def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[s
 
 
 def container_environment(
+    variables: Mapping[str, str], image_env: Mapping[str, str], hostname: str
+) -> dict[str, str]:
+    """Return the pod's variables over the image's and the runtime's."""
+    env = dict(image_env)
+    env.setdefault("HOSTNAME", hostname)
+    env |= variables
+    env.setdefault("HOME", "/root")
+    return env
+
+
+def pod_variables(
     pod: PodSpec,
     container: ContainerSpec,
     config: KubeletConfig,
     *,
-    image_env: Mapping[str, str],
     services: Iterable[Mapping[str, Any]],
     lookup: Lookup,
-    hostname: str,
     pod_ips: tuple[str, ...],
 ) -> dict[str, str]:
-    """Return the whole environment, in the order the variables are set.
+    """Return the variables that the kubelet gives a container, in the order they are set.
 
     Raises ContainerConfigError naming the object or key that is missing.
     """
-    env = dict(image_env)
-    env["HOSTNAME"] = hostname
     # Without service links a pod still sees the API server's variables.
-    links = service_environment(
+    env = service_environment(
         (
             service
             for service in services
@@ -174,14 +184,12 @@ def container_environment(
         ),
         pod.namespace if pod.service_links else "default",
     )
-    env |= links
     for source in container.env_from:
         env |= _env_from(source, pod, lookup)
     for entry in container.env:
         value = _env_value(entry, pod, container, config, env, lookup, pod_ips)
         if value is not None:
             env[entry["name"]] = value
-    env.setdefault("HOME", "/root")
     return env
 
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.texts import start_failed
+from podwire.emulator.base.linux import SIGNALS
 from podwire.emulator.host.linux.core.capabilities import ALL, capabilities
 from podwire.emulator.kube.apimachinery.quantity import parse
 
@@ -18,13 +20,23 @@ if TYPE_CHECKING:
 ENOENT: Final = 2
 # The reason of a container that had more memory than its limit.
 OUT_OF_MEMORY: Final = "OOMKilled"
+# The names that containerd accepts: each real-time signal counts from the nearer end.
+_SIGNAL_NAMES: Final = {
+    **SIGNALS,
+    "IOT": SIGNALS["ABRT"],
+    "CLD": SIGNALS["CHLD"],
+    "POLL": SIGNALS["IO"],
+    **{f"RTMIN+{offset}": SIGNALS["RTMIN"] + offset for offset in range(1, 16)},
+    **{f"RTMAX-{offset}": SIGNALS["RTMAX"] - offset for offset in range(1, 15)},
+}
 
 
 def user_of(spec: ContainerSpec, image_user: str) -> str:
-    """The user of a container's programs, in the format of an image's ``USER``."""
+    """The user of a container's programs, in the format of an image's ``USER``.
+
+    Unlike Docker, Kubernetes ignores the group in ``USER``: the CRI reports only the user.
+    """
     uid, gid = spec.security.get("runAsUser"), spec.security.get("runAsGroup")
-    if uid is None and gid is None:
-        return image_user
     user = image_user.partition(":")[0] or "0" if uid is None else str(uid)
     return user if gid is None else f"{user}:{gid}"
 
@@ -72,6 +84,13 @@ def capabilities_of(spec: ContainerSpec) -> list[int]:
         return capabilities(requested.get("add") or (), requested.get("drop") or ())
     except ValueError as error:
         raise ContainerConfigError(str(error)) from None
+
+
+def signal_number(text: str) -> int | None:
+    """Return the signal that a name or number in ``STOPSIGNAL`` denotes, or None if invalid."""
+    if number := re.fullmatch(r"\+?0*([1-9][0-9]?)", text):
+        return int(number[1]) if int(number[1]) <= SIGNALS["RTMAX"] else None
+    return _SIGNAL_NAMES.get(text.upper().removeprefix("SIG"))
 
 
 def memory_limit(spec: ContainerSpec) -> int:

@@ -72,7 +72,7 @@ def _become(user: User, groups: Sequence[int]) -> None:
     for descriptor in range(3):
         with contextlib.suppress(PermissionError):  # /dev/null is the machine's
             os.fchown(descriptor, user.uid, user.gid)
-    os.setgroups(sorted({*groups, *user.groups} - {user.gid}))
+    os.setgroups(sorted({user.gid, *groups, *user.groups}))
     os.setresgid(user.gid, user.gid, user.gid)
     os.setresuid(user.uid, user.uid, user.uid)
 

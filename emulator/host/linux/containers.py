@@ -127,12 +127,12 @@ def _execute(
             os.dup2(descriptor, number)
         os.umask(0o022)
         env = dict(program.env)
+        os.chdir(program.cwd)  # as with runc, also if its user may not enter it
         if program.rights is not None:
-            os.makedirs(program.cwd, exist_ok=True)
-            env.setdefault("HOME", confine(Rights(**program.rights)).home)
+            user = confine(Rights(**program.rights))
+            env["HOME"] = env.get("HOME") or user.home
         for capability in program.capabilities:
             calls.keep_capability(capability)
-        os.chdir(program.cwd)
         path = find_program(program.argv[0], env.get("PATH", DEFAULT_PATH))
         os.execve(path, list(program.argv), env)
     except OSError as error:

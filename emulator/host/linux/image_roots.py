@@ -13,6 +13,7 @@ import stat
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux.core.binds import FROM_IMAGE, Bind
 from podwire.emulator.host.linux.root_ids import become_container_root
 from podwire.emulator.host.linux.user_namespace import is_known
 
@@ -30,22 +31,12 @@ LINKS: Final = {
 }
 
 
-class Bind(NamedTuple):
-    """A file or folder of the host, or what is ``below`` it; ``group`` gets it if not -1."""
-
-    source: str
-    below: str
-    path: str
-    read_only: bool
-    group: int = -1
-
-
 class ImageRoot(NamedTuple):
     """What a container sees, as a request has it.
 
     ``names`` are the layers in the folder ``layers``, the lowest first.  ``state`` has the folders
-    ``upper``, ``work`` and ``root``, which are the container's own.  ``binds`` are files and
-    folders of the host, as ``Bind`` has them.
+    ``upper``, ``work`` and ``root``, which are the container's own.  ``binds`` are mounted in
+    their order.  ``working_dir`` is created if it is missing.
     """
 
     layers: str
@@ -53,6 +44,7 @@ class ImageRoot(NamedTuple):
     state: str
     binds: Sequence[Bind] = ()
     read_only: bool = False
+    working_dir: str = "/"
 
 
 def mount_image(root: ImageRoot) -> str:
@@ -60,13 +52,15 @@ def mount_image(root: ImageRoot) -> str:
 
     Only the directories that the node names are opened with the rights of the cluster's user.
     """
-    sources = [(_open(bind.source), bind) for bind in (Bind(*fields) for fields in root.binds)]
+    binds = [Bind(*fields) for fields in root.binds]
+    of_host = {bind: _open(bind.source) for bind in binds if bind.source != FROM_IMAGE}
     opened_state = _open(root.state)
     devices = [(_open(f"/dev/{name}"), f"/dev/{name}", False) for name in DEVICES]
     # The options are at most one page: the names of layers are short, and relative.
     os.chdir(root.layers)
     become_container_root()
-    binds = [_open_bind(*each) for each in sources]
+    os.umask(0o022)
+    sources = {bind: _open_bind(source, bind) for bind, source in of_host.items()}
     state = f"/proc/self/fd/{opened_state}"
     target = f"{state}/root"
     lower = ":".join(reversed(root.names))
@@ -75,17 +69,21 @@ def mount_image(root: ImageRoot) -> str:
     outside = _open("/")
     os.chroot(target)
     os.chdir("/")
+    # Before any mount can hide the image's directories.
+    sources |= {bind: _open_volume(bind.path) for bind in binds if bind.source == FROM_IMAGE}
+    mounts = [*devices, *((sources[bind], bind.path, bind.read_only) for bind in binds)]
     _mount_system()
-    for each in (*devices, *binds):
+    for each in mounts:
         _bind(*each)
     for name, text in LINKS.items():
         os.symlink(text, f"/dev/{name}")
+    os.makedirs(root.working_dir, exist_ok=True)
     if root.read_only:
         _make_read_only("/")
     os.fchdir(outside)
     os.chroot(".")
     os.chdir(target)
-    for descriptor in (outside, opened_state, *(each[0] for each in (*devices, *binds))):
+    for descriptor in (outside, opened_state, *(each[0] for each in mounts)):
         os.close(descriptor)
     return "."
 
@@ -94,11 +92,24 @@ def _open(path: str) -> int:
     return os.open(path, os.O_PATH | os.O_CLOEXEC)
 
 
-def _open_bind(source: int, bind: Bind) -> tuple[int, str, bool]:
+def _open_volume(path: str) -> int:
+    """Open the image's directory for a ``VOLUME``.
+
+    containerd copies it.  A separate mount of the overlay's directory has the same files, owners
+    and modes without a copy, and stays writable when the root becomes read-only.
+    """
+    resolved = os.path.realpath(path)
+    if resolved == "/" or os.path.isfile(resolved):
+        raise OSError(errno.EINVAL, "the image's VOLUME must be a directory below /", path)
+    os.makedirs(resolved, exist_ok=True)
+    return _open(resolved)
+
+
+def _open_bind(source: int, bind: Bind) -> int:
     opened = _open_below(source, bind.below)
     if bind.group >= 0 and is_known("gid", bind.group):
         _give_to_group(opened, bind.group, writable=not bind.read_only)
-    return opened, bind.path, bind.read_only
+    return opened
 
 
 def _open_below(found: int, below: str) -> int:

@@ -138,7 +138,8 @@ def real_image(stored: StoredImage) -> RealImage:
         stored.size,
         config.entrypoint,
         config.cmd,
-        dict(config.env),
+        # The runtime replaces an empty HOME with that of the user in the image's /etc/passwd.
+        {"HOME": "", **dict(config.env)},
         config.ports,
         config.user,
         config.working_dir,

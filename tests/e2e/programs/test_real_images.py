@@ -65,7 +65,7 @@ def fish() -> Made:
 def pod(name: str, image_name: str, *command: str, **more: Any) -> dict[str, Any]:
     """A pod with one container; ``more`` goes to the pod's spec or, if known there, to it."""
     fields = ("env", "volumeMounts", "readinessProbe", "livenessProbe", "stdin", "securityContext",
-              "resources")  # fmt: skip
+              "resources", "workingDir")  # fmt: skip
     container = {key: more.pop(key) for key in fields if key in more}
     more.setdefault("terminationGracePeriodSeconds", 5)
     return builders.pod(
@@ -226,6 +226,26 @@ def test_it_is_reached_through_its_service(cluster: UserPodwire) -> None:
     url = f"http://{found['spec']['clusterIP']}/"
     assert cluster.kubectl("exec", "client", "--", "wget", "-qO-", url).out == "fresh fish\n"
     assert cluster.kubectl("exec", "polite", "--", "wget", "-qO-", url).out == "fresh fish\n"
+
+
+def test_the_command_line_resets_a_connection_silently(cluster: UserPodwire) -> None:
+    def reset(*options: str) -> str:
+        return cluster.podwire("reset", "polite", "shop", *options).out
+
+    address = cluster.get("pod", "shop")["status"]["podIP"]
+    words = ["kubectl", "exec", "-i", "polite", "--", "busybox", "nc", address, "80"]
+    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(words, env=cluster.env, **pipes) as client:
+        assert client.stdin is not None
+        try:
+            wait_for("a connection", lambda: reset("--silent") == "reset 1 connection silently\n")
+            client.stdin.write(b"GET / HTTP/1.0\r\n\r\n")
+            client.stdin.flush()
+            # The server would have responded, and closed its socket.
+            assert reset() == "reset 1 connection\n"
+            assert client.communicate(timeout=RESPONSE_TIMEOUT_S)[0] == b""
+        finally:
+            client.kill()
 
 
 def test_a_host_program_joins_a_pod(cluster: UserPodwire) -> None:
@@ -409,6 +429,77 @@ def test_security_settings_stop_signal_and_sidecar_apply(cluster: UserPodwire) -
         assert attached.stdout.readline() == "tick\n"
         cluster.kubectl("delete", "pod", "strict", "--wait=false")
         assert attached.stdout.read().endswith("usr\n")
+
+
+def push_configured(registry: AnyRegistry, name: str, **config: Any) -> None:
+    """Publish an image with files below /data, and the link /linked to one of its directories."""
+    files = (
+        entry("data", kind=tarfile.DIRTYPE),
+        entry("data/own", kind=tarfile.DIRTYPE, mode=0o750, owner=999),
+        entry("data/own/seed", b"own\n", owner=999),
+        entry("data/far/seed", b"far\n"),
+        entry("linked", kind=tarfile.SYMTYPE, link="/data/far"),
+        entry("private", kind=tarfile.DIRTYPE, mode=0o700),
+    )
+    registry.push(f"library/{name}", image((busybox_layer(), pack(files)), config))
+
+
+def test_an_images_volumes_combine_with_the_pods_mounts(
+    cluster: UserPodwire, registry: AnyRegistry
+) -> None:
+    volumes: dict[str, Any] = {"data/own/": {}, "/linked": {}, "/new": {}}
+    push_configured(registry, "volumes:1", Volumes=volumes, WorkingDir="/missing")
+
+    def made(name: str, script: str, *paths: str, is_read_only: bool = True) -> dict[str, Any]:
+        return pod(
+            name, "volumes:1", "sh", "-c", script, restartPolicy="Never",
+            securityContext={"readOnlyRootFilesystem": is_read_only},
+            volumes=[{"name": "v", "emptyDir": {}}, {"name": "c", "configMap": {"name": "page"}}],
+            volumeMounts=[
+                {"name": "c" if path == "/srv" else "v", "mountPath": path} for path in paths
+            ],
+        )  # fmt: skip
+
+    plain = "pwd; stat -c %a /data/own; cat /data/*/seed; touch /data/own/a /linked/a /new/a /a"
+    parent = "touch /data/own/a; ls /data/own /srv/in/own"
+    below = "touch /data/own/in/a; ls /data/own /srv/in"
+    apply(
+        cluster,
+        made("plain", plain),
+        made("at", "ls /data/own; echo end", "/data/own"),
+        made("parent", parent, "/data", "/srv/in", is_read_only=False),
+        made("below", below, "/data/own/in", "/srv/in", "/srv"),
+    )
+    assert sorted(output(cluster, "plain").splitlines()) == [
+        *("/missing", "750", "far", "own", "touch: /a: Read-only file system"),
+    ]
+    assert output(cluster, "at") == "end\n"
+    assert output(cluster, "parent").split() == ["/data/own:", "a", "seed", "/srv/in/own:"]
+    assert output(cluster, "below").split() == ["/data/own:", "in", "seed", "/srv/in:", "a"]
+    cluster.kubectl("delete", "pod", "plain", "at", "parent", "below")
+
+
+def test_an_images_user_command_and_stop_signal_apply(
+    cluster: UserPodwire, registry: AnyRegistry
+) -> None:
+    script = "trap 'exit 0' 37; echo $(id -u):$(id -g) $HOME $PWD ${GONE-unset}; "
+    script += "while :; do sleep 0.1; done"
+    push_configured(
+        registry, "fields:1", User="web:7", Env=["GONE=1", "GONE"], WorkingDir="/private",
+        Entrypoint=[""], Cmd=["sh", "-c", script], StopSignal="sigrtmin+3",
+    )  # fmt: skip
+    push_configured(registry, "invalid:1", StopSignal="SIGNONE")
+    apply(
+        cluster,
+        # Only its stop signal ends it before the deadline of the test.
+        pod("fields", "fields:1", terminationGracePeriodSeconds=3600),
+        pod("invalid", "invalid:1", "pwd", workingDir="data", restartPolicy="Never"),
+    )
+    wait_for("its output", lambda: cluster.kubectl("logs", "fields", check=False).out)
+    assert cluster.kubectl("logs", "fields").out == "999:999 /srv /private unset\n"
+    for text in ("STOPSIGNAL 'SIGNONE' is invalid", "Cwd must be an absolute path"):
+        wait_for(text, lambda text=text: text in events(cluster, "invalid"))
+    cluster.kubectl("delete", "pod", "fields", "invalid", "--timeout=60s")
 
 
 def test_a_key_is_mounted_and_a_missing_probe_command_is_an_error(cluster: UserPodwire) -> None:

@@ -155,6 +155,17 @@ def choose(index: dict[str, Any], architecture: str) -> Blob:
     return Blob.parse(best, "a manifest of the index")
 
 
+def _variables(entries: tuple[str, ...]) -> dict[str, str]:
+    """Return the variables of ``Env``; as in containerd, an entry without ``=`` unsets one."""
+    found: dict[str, str] = {}
+    for name, equals, value in (each.partition("=") for each in entries):
+        if name and equals:
+            found[name] = value
+        else:
+            found.pop(name, None)
+    return found
+
+
 class Config(NamedTuple):
     """How the image's program runs, and the digests of its unpacked layers from the lowest up."""
 
@@ -186,12 +197,11 @@ class Config(NamedTuple):
             )
         for each in layers:
             Blob.parse({"digest": each}, f"{what}: a layer")
-        env = (each.partition("=") for each in _texts(section, "Env", what))
         return cls(
             layers,
             _texts(section, "Entrypoint", what),
             _texts(section, "Cmd", what),
-            tuple((name, value) for name, _, value in env if name),
+            tuple(_variables(_texts(section, "Env", what)).items()),
             _text(section, "User", what),
             _text(section, "WorkingDir", what) or "/",
             _text(section, "StopSignal", what),

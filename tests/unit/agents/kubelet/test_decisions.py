@@ -15,9 +15,9 @@ from podwire.agents.kubelet.core.actions import PodActions, compute_actions
 from podwire.agents.kubelet.core.environment import (
     ContainerConfigError,
     command_line,
-    container_environment,
     expand,
     field_value,
+    pod_variables,
     service_environment,
 )
 from podwire.agents.kubelet.core.node import annotations_patch, differs, new_node, node_status
@@ -419,14 +419,12 @@ def test_expansion_is_that_of_kubernetes(text: str, expanded: str) -> None:
 
 
 def environment(pod: PodSpec, **objects: Any) -> dict[str, str]:
-    return container_environment(
+    return pod_variables(
         pod,
         pod.containers[0],
         CONFIG,
-        image_env={"PATH": "/bin"},
         services=[],
         lookup=lambda kind, name: objects.get(f"{kind}_{name}"),
-        hostname="web-0",
         pod_ips=("10.2.59.2",),
     )
 
@@ -445,16 +443,13 @@ def test_environment_takes_every_kind_of_source() -> None:
     secret = {"data": {"k": base64.b64encode(b"hidden").decode()}}
     found = environment(pod, configmap_c={"data": {"k": "cm", "bad key": "x"}}, secret_s=secret)
     assert found == {
-        "PATH": "/bin",
-        "HOSTNAME": "web-0",
         "P_k": "cm",
         "PLAIN": "v",
-        "EXPANDED": "v-web-0",
+        "EXPANDED": "v-$(HOSTNAME)",
         "IP": "10.2.59.2",
         "LABEL": "b",
         "CM": "cm",
         "SECRET": "hidden",
-        "HOME": "/root",
     }
 
 
@@ -481,6 +476,22 @@ def test_command_and_args_override_as_documented(
 ) -> None:
     pod = make_pod({"name": "a", "image": "x", "command": command, "args": args})
     assert command_line(pod.containers[0], ["entry"], ["default"], {"A": "1"}) == argv
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "args", "argv"),
+    [
+        ([""], [], ("$(A)",)),
+        ([""], ["$(A)"], ("1",)),
+        (["", "x"], [], ("", "x", "$(A)")),
+        (["echo $$ $(A)"], ["$(A)"], ("echo $$ $(A)", "1")),
+    ],
+)
+def test_an_empty_entrypoint_is_dropped_and_the_images_words_are_literal(
+    entrypoint: list[str], args: list[str], argv: tuple[str, ...]
+) -> None:
+    pod = make_pod({"name": "a", "image": "x", "args": args})
+    assert command_line(pod.containers[0], entrypoint, ["$(A)"], {"A": "1"}) == argv
 
 
 def test_volumes_become_files() -> None:
@@ -624,14 +635,12 @@ def test_a_resource_reference_counts_in_its_divisor() -> None:
     }
     env = [{"name": k, "valueFrom": {"resourceFieldRef": v}} for k, v in references.items()]
     pod = make_pod({"name": "c", "image": "nginx", "resources": resources, "env": env})
-    found = container_environment(
+    found = pod_variables(
         pod,
         pod.containers[0],
         CONFIG,
-        image_env={},
         services=(),
         lookup=lambda kind, name: None,
-        hostname="h",
         pod_ips=("10.2.59.2",),
     )
     assert [found[name] for name in references] == ["2", "1500", "67108864", "64", "8192", "0"]

@@ -11,17 +11,33 @@ from podwire.agents.kubelet.core.real_pods import (
     cpu_limit,
     groups_of,
     host_directory,
+    signal_number,
     user_of,
     why_not_started,
 )
 from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
 
 
+@pytest.mark.parametrize(
+    ("number", "names"),
+    [
+        (3, ("SIGQUIT", "QUIT", "sigquit", "quit", "3", "+03")),
+        (6, ("SIGIOT",)),
+        (37, ("SIGRTMIN+3", "rtmin+3", "37")),
+        (50, ("SIGRTMAX-14",)),
+        (64, ("RTMAX", "64")),
+        (None, ("", "0", "65", "-1", "SIG3", "SIG_IGN", "RTMIN+16", "RTMAX-15", "²", "9" * 5000)),
+    ],
+)
+def test_a_stop_signal_has_containerds_names(number: int | None, names: tuple[str, ...]) -> None:
+    assert {signal_number(name) for name in names} == {number}
+
+
 def test_the_containers_user_counts_before_the_pods_and_the_images() -> None:
     def user(pod: dict[str, int], container: dict[str, int], image: str = "web:staff") -> str:
         return user_of(ContainerSpec.parse({"name": "c", "securityContext": container}, pod), image)
 
-    assert user({}, {}) == "web:staff"
+    assert user({}, {}) == "web"
     assert user({"runAsUser": 5, "runAsGroup": 6}, {"runAsUser": 7}) == "7:6"
     assert user({}, {"runAsGroup": 8}) == "web:8"
     assert user({}, {"runAsGroup": 8}, "") == "0:8"

@@ -13,6 +13,7 @@ from podwire.agents.kubelet.core.environment import (
     container_environment,
     field_value,
     mount_path_in,
+    pod_variables,
     resource_value,
     service_environment,
 )
@@ -34,16 +35,15 @@ def environment(
     **fields: Any,
 ) -> dict[str, str]:
     pod = pod_spec(containers=[container(**fields)], enableServiceLinks=links)
-    return container_environment(
+    variables = pod_variables(
         pod,
         pod.containers[0],
         CONFIG,
-        image_env=image_env or {},
         services=services,
         lookup=lambda kind, name: STORED.get((kind, name)),
-        hostname="host",
         pod_ips=("10.2.0.2",),
     )
+    return container_environment(variables, image_env or {}, "host")
 
 
 def from_source(**source: Any) -> dict[str, str]:
@@ -96,6 +96,17 @@ def test_a_service_named_kubernetes_hides_the_api_server_only_with_links() -> No
     for services in ((own, api_server), (api_server, own)):
         assert hosts(environment(services=services)) == {"KUBERNETES": "10.3.0.5"}
         assert hosts(environment(services=services, links=False)) == {"KUBERNETES": "10.3.0.1"}
+
+
+def test_a_reference_finds_no_variable_of_the_image_or_the_runtime() -> None:
+    value = "$(PATH):$(HOSTNAME):$(HOME)"
+    env = environment(image_env={"PATH": "/bin"}, env=[{"name": "PATH", "value": value}])
+    assert env["PATH"] == value
+
+
+def test_the_runtime_sets_only_what_is_missing() -> None:
+    image_env = {"HOSTNAME": "0.0.0.0", "HOME": ""}
+    assert environment(image_env=image_env) == image_env
 
 
 def test_env_overrides_env_from_which_overrides_the_image() -> None:
@@ -216,14 +227,12 @@ def test_a_limit_is_that_of_the_named_container_or_else_of_the_pod() -> None:
     reader = container(env=[limit_of(None), limit_of("other")])
     other = container("other", resources={"limits": {"cpu": "1"}})
     pod = pod_spec(containers=[reader, other], resources={"limits": {"cpu": "3"}})
-    env = container_environment(
+    env = pod_variables(
         pod,
         pod.containers[0],
         CONFIG,
-        image_env={},
         services=(),
         lookup=lambda kind, name: None,
-        hostname="host",
         pod_ips=(),
     )
     assert (env["own"], env["other"]) == ("3", "1")

@@ -11,7 +11,7 @@ from podwire.emulator.host.linux import confinement
 FILES = {"/etc/passwd": "web:x:10:10::/:/bin/sh", "/etc/group": "web:x:10:\nstaff:x:50:web"}
 
 
-@pytest.mark.parametrize(("is_strict", "groups"), [(False, [7, 50]), (True, [7])])
+@pytest.mark.parametrize(("is_strict", "groups"), [(False, [7, 10, 50]), (True, [7, 10])])
 def test_strict_drops_the_groups_of_the_image(
     monkeypatch: pytest.MonkeyPatch, is_strict: bool, groups: list[int]
 ) -> None:
