@@ -108,6 +108,7 @@ nav:
           - dumps.md
       - Testing:
           - serving.md
+          - own-manifests.md
           - attached-tests.md
           - network-state.md
           - test-reports.md

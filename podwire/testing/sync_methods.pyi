@@ -335,7 +335,9 @@ class SyncMethods:
         self,
         program: Program,
         *,
-        name: str,
+        name: str = "",
+        image: str = "",
+        container: str = "",
         port: int | None = None,
         node: str = "",
         namespace: str = "default",
@@ -367,6 +369,21 @@ class SyncMethods:
 
     def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
         """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
+
+    @overload
+    def run(
+        self,
+        argv: Sequence[str],
+        *,
+        image: str,
+        container: str = "",
+        port: int | None = None,
+        namespace: str = "default",
+        may_fail: int | tuple[int, ...] = (),
+        allow_programs: Sequence[str] = (),
+        **options: Any,
+    ) -> AbstractContextManager[None]:
+        """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
 
     @overload
     def run(

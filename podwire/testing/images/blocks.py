@@ -55,6 +55,8 @@ class ImageBlocks:
             raise UsageError(
                 f"{method}: {image!r} is no image name, such as 'shop' or 'acme/shop:v2'"
             ) from None
+        if "kubernetes" in machines.initial_status["controlplane"]:
+            raise UsageError(f"{method}: image= needs the built-in control plane; omit kubernetes=")
         name = "-".join(filter(None, (method, machines.run_id, str(next(self._numbers)))))
         block = ImageBlock(ImageRule(name, method == "run", image, container, namespace))
         for other in self.open.values():

@@ -48,6 +48,14 @@ def test_the_guide_to_serving_passes_with_its_module(tmp_path: Path) -> None:
     assert f"{source.count('def test_')} passed" in output
 
 
+def test_the_guide_to_manifests_passes_with_its_files(tmp_path: Path) -> None:
+    shop, test = listings("python", "own-manifests")
+    files = {"shop.py": shop, "shop.yaml": listing("yaml", "own-manifests"), "test_guide.py": test}
+    code, output = run_plain_pytest(tmp_path, files, "-W", "error")
+    assert code == 0, output
+    assert "1 passed" in output
+
+
 def test_an_application_with_an_older_aiohttp_runs_in_its_environment(tmp_path: Path) -> None:
     if not (PEERS / "old-aiohttp").is_dir():
         pytest.skip("needs old-aiohttp: run .ci/install-peers")
