@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.empty_dirs import PODS
-from podwire.agents.kubelet.volume_directories import directory_of
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.userland.shell.kept_files import KeptFiles
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, PulledImage
@@ -43,6 +42,9 @@ def variables_of(container: Container) -> dict[str, str]:
 
 def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[tuple[str, str, bool]]:
     """Return the fields of a ``Mount`` for each volume, which this puts on the host's disk."""
+    # Most nodes never need it, and a browser lacks the modules that it imports.
+    from podwire.agents.kubelet.volume_directories import directory_of
+
     root, found = node.config.state_dir, []
     for number, (path, volume, sub_path, is_read_only) in enumerate(container.files.mounts()):
         if path == ACCOUNT:

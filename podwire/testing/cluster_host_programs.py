@@ -308,7 +308,7 @@ class ClusterHostPrograms(ClusterPrograms):
             await self._apply_image_block(stack, block)
             containers = FollowedContainers(create, lambda _: None, watch)
             stack.push_async_callback(containers.close)
-            self._follow_image_block(block, containers)
+            block.follow(containers, self._api.client)
             await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             yield
 

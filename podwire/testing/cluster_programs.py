@@ -62,7 +62,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.testing.history.recorder import History
     from podwire.testing.images.block import ImageBlock
-    from podwire.testing.serving.followed_containers import FollowedContainers
     from podwire.testing.serving.programs import Program
     from podwire.testing.serving.supervision import Watch
 
@@ -235,7 +234,7 @@ class ClusterPrograms(ClusterObjects):
         """Run the code in the containers that the block selects, now and later."""
         await self._apply_image_block(stack, block)
         served = await self._start_replicas(stack, code, [], functools.partial(port_of, given=port))
-        self._follow_image_block(block, served.containers)
+        block.follow(served.containers, self._api.client)
 
     async def _start_replicas(
         self,
@@ -275,11 +274,6 @@ class ClusterPrograms(ClusterObjects):
                 block, self._machines, self._api.client, self._skips_deletion
             )
         )
-
-    def _follow_image_block(self, block: ImageBlock, containers: FollowedContainers[Any]) -> None:
-        block.programs = containers.programs
-        pods = Informer(self._api.client, PODS, namespace=block.rule.namespace)
-        containers.follow(pods, block.select)
 
     async def _last_output(self, namespace: str, pod: str) -> str:
         return await last_output(self._machines, self._api.client, namespace, pod)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.host.control.image_rules import containers_of, workload_of
 from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.resource import PODS
 from podwire.testing.images.pods import has_ended, rule_of
 
 if TYPE_CHECKING:
@@ -16,7 +18,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.image_rules import ImageRule
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.testing.serving.followed_containers import ContainerProgram
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.testing.serving.followed_containers import ContainerProgram, FollowedContainers
 
 # The containers that a block remembers, and those that an error lists.
 MAX_REMEMBERED: Final = 1000
@@ -48,7 +51,7 @@ class ImageBlock:
 
     def __init__(self, rule: ImageRule) -> None:
         self.rule = rule
-        # By the UID of the pod and the name of the container; their owner keeps this up to date.
+        # By the UID of the pod and the name of the container.
         self.programs: Mapping[tuple[str, str], ContainerProgram] = {}
         self.is_used = False
         # Why the program cannot run in all of its containers.
@@ -62,7 +65,12 @@ class ImageBlock:
         listed = ", ".join(f"{name}={text!r}" for name, text in arguments.items() if text)
         return f"{'run' if rule.is_host_program else 'serve'}({listed})"
 
-    def select(self, pod: Object) -> list[str]:
+    def follow(self, containers: FollowedContainers[Any], client: RestClient) -> None:
+        """From now on, give ``containers`` a program for each container of the rule."""
+        self.programs = containers.programs
+        containers.follow(Informer(client, PODS, namespace=self.rule.namespace), self._select)
+
+    def _select(self, pod: Object) -> list[str]:
         """Return the containers of a pod that get the program now."""
         names = [each["name"] for each in containers_of(pod)]
         names = [name for name in names if rule_of(pod, name) == self.rule.name]

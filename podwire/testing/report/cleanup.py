@@ -90,7 +90,9 @@ def _caused_by_deletions(seen: Observation) -> set[Fault]:
 
     pods, now = [*deleted.values()], diagnose([])
     served = [each for each in pods if dig(each, "metadata", "annotations", OUTSIDE_PROGRAM)]
-    false = {(kind, about) for kind, about in now - diagnose(pods) if kind in _OF_POLICIES}
+    false: set[Fault] = {
+        (kind, about) for kind, about in now - diagnose(pods) if kind in _OF_POLICIES
+    }
     false |= {(kind, about) for kind, about in now - diagnose(served) if kind in _OF_SELECTORS}
     return false
 

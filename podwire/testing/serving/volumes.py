@@ -6,12 +6,12 @@ have no wrapper and would change the host's own directories, so an audit hook re
 
 from __future__ import annotations
 
-import errno
 import functools
 import os
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.testing.instances.instance import CURRENT
 from podwire.testing.serving import audit
 from podwire.testing.serving.network.errors import rejected
@@ -56,9 +56,9 @@ def _reject(event: str, args: tuple[Any, ...]) -> None:
             continue
         # These results need no wrapper, and makedirs(exist_ok=True) or missing_ok rely on them.
         if event == "os.mkdir" and os.path.lexists(on_host):
-            raise OSError(errno.EEXIST, os.strerror(errno.EEXIST), path)
+            raise linux.error(linux.EEXIST, path=os.fsdecode(path))
         if event in ("os.remove", "os.listdir", "os.scandir") and not os.path.lexists(on_host):
-            raise OSError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+            raise linux.error(linux.ENOENT, path=os.fsdecode(path))
         what = f"{event}() on {os.fsdecode(path)}, which is in a volume"
         raise rejected(instance, what, "only open, read and write its files")
 
@@ -71,4 +71,4 @@ def _check_writable(_event: str, args: tuple[Any, ...]) -> None:
     mounts = [mount for mount in instance.mounts if _is_within(path, mount.source)]
     if mounts and all(mount.is_read_only for mount in mounts):
         shown = mounts[0].path + path.removeprefix(mounts[0].source)
-        raise OSError(errno.EROFS, os.strerror(errno.EROFS), shown)
+        raise linux.error(linux.EROFS, path=shown)

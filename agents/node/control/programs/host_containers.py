@@ -132,7 +132,7 @@ class HostContainer(Container):
         finally:
             del self._results[number]
         ctx.stdout.write(output)
-        return code
+        return int(code)
 
     def handle(self, message: Mapping[str, Any]) -> None:
         """Handle a message about this run."""
