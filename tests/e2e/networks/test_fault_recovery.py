@@ -5,7 +5,6 @@ Incidents need particular traffic; tests/sim/cluster/test_incidents.py covers th
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -44,11 +43,6 @@ async def reset_a_connection(cluster: Cluster) -> None:
         # The session keeps its connection open.
         assert await cluster.reset("client", "w1") == 1
         assert await cluster.reset("client", "w1", may_miss=True) == 0
-        await (await http.get(f"http://{address}")).read()
-        assert await cluster.reset("client", "w1", silent=True) == 1
-        with pytest.raises(TimeoutError):
-            await asyncio.wait_for(http.get(f"http://{address}"), 0.5)
-        assert await (await http.get(f"http://{address}")).read()
 
 
 @pytest.mark.parametrize(

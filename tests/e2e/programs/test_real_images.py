@@ -452,7 +452,7 @@ def test_an_images_volumes_combine_with_the_pods_mounts(
 
     def made(name: str, script: str, *paths: str, is_read_only: bool = True) -> dict[str, Any]:
         return pod(
-            name, "volumes:1", "sh", "-c", script, restartPolicy="Never",
+            name, "volumes:1", "sh", "-c", script, restartPolicy="Never", nodeName="node-0",
             securityContext={"readOnlyRootFilesystem": is_read_only},
             volumes=[{"name": "v", "emptyDir": {}}, {"name": "c", "configMap": {"name": "page"}}],
             volumeMounts=[

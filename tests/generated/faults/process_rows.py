@@ -62,6 +62,7 @@ ALL_PODS: Final = Target("service/echo", {"namespace": SHOP}, (FIRST, SECOND, SE
 # It may affect the second pod instead; see ``_resolved``.
 ONE_POD: Final = POD._replace(name="service/echo", options={"namespace": SHOP, "one": True})
 WEAVE_ROUTER: Final = Target("node-1/weave", {}, (FIRST, SERVICE))
+SILENT_PODS: Final = ALL_PODS._replace(options={**ALL_PODS.options, "silent": True})
 _POD_TARGETS: Final = {"pod": POD, "service": ALL_PODS, "one": ONE_POD}
 
 
@@ -156,7 +157,8 @@ async def measure_reset(target: Target, scene: Scene, case: Case) -> list[str]:
     """Check that only the established TCP connections with the target are reset."""
     async with scene.peers(*target.affected, *target.spared) as peers:
         await scene.cluster.reset(target.name, "default/client", **target.options)
-        return await _check_views(target, peers, HEALTHY._replace(idle=RESET, busy=RESET))
+        outcome = SILENCE if target.options.get("silent") else RESET
+        return await _check_views(target, peers, HEALTHY._replace(idle=outcome, busy=outcome))
 
 
 def _row(kind: str, name: str, target: Target, measure: Any, *promise: object) -> Row:
@@ -183,4 +185,5 @@ PROCESS_ROWS: Final = (
     _row("reset", "node", NODE, measure_reset),
     _row("reset", "pod", POD, measure_reset),
     _row("reset", "service", ALL_PODS, measure_reset),
+    _row("reset", "silent", SILENT_PODS, measure_reset),
 )
