@@ -186,7 +186,10 @@ class Process:
         result: Any = self._program
         if not self._is_application:
             is_blocking = self._port is None and not inspect.iscoroutinefunction(result)
-            result = await asyncio.to_thread(self._call_blocking) if is_blocking else self._call()
+            if is_blocking:
+                result = await asyncio.to_thread(self._call_blocking, result)
+            else:
+                result = self._call()
             if inspect.isawaitable(result):
                 result = await result
             if self._port is None or self._ready.done():
@@ -213,11 +216,11 @@ class Process:
     def _call(self) -> Any:
         return LoopCall(self.instance, self._program, self._port, self._slow_s, self._limit_s).run()
 
-    def _call_blocking(self) -> Any:
+    def _call_blocking(self, function: Callable[[], Any]) -> Any:
         self.instance.main_thread = threading.current_thread()
         result = None
         try:
-            result = signals.call_in_process(self._program)
+            result = signals.call_in_process(function)
             return result
         finally:
             if not inspect.isawaitable(result):  # in this thread, where they may block

@@ -10,6 +10,7 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
+import coverage
 import pytest
 
 import podwire
@@ -156,8 +157,33 @@ async def test_a_proxy_imports_its_module_for_a_use_but_not_for_a_search(
     async with podwire_cluster.serve("shop.main:main", name="shop"):
         assert not hasattr(sys.modules["shop.main"], "__file__")
         assert not hasattr(sys.modules["shop.main"], "plugin_hook")
-        assert sys.modules["shop"].state.ORDERS == []
+        assert sys.modules["shop.state"].ORDERS == []
     assert shop_modules().keys() == {"shop", "shop.state"}
+
+
+async def test_a_module_can_replace_itself(
+    podwire_cluster: podwire.Cluster, project: Project
+) -> None:
+    state = f"""{STATE}
+    import sys, types
+    sys.modules[__name__] = types.SimpleNamespace(POD=POD.upper(), ORDERS=[])
+    """
+    seen = project({"shop/main.py": SHOP, "shop/state.py": state})
+    async with podwire_cluster.serve("shop.main:main", name="shop", replicas=2):
+        assert sorted(seen) == [("SHOP-0", 1), ("SHOP-1", 1)]
+    assert shop_modules() == {}
+
+
+async def test_coverage_measures_the_real_file(
+    podwire_cluster: podwire.Cluster, project: Project, tmp_path: Path
+) -> None:
+    project({"shop/main.py": SHOP})
+    measurement = coverage.Coverage(data_file=None, config_file=False, include=f"{tmp_path}/*")
+    with measurement.collect():
+        async with podwire_cluster.serve("shop.main:main", name="shop"):
+            pass
+    _, statements, missing, _ = measurement.analysis(str(tmp_path / "shop/main.py"))
+    assert (len(statements), missing) == (7, [])
 
 
 async def test_circular_imports_work(podwire_cluster: podwire.Cluster, project: Project) -> None:

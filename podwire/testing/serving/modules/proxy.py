@@ -3,24 +3,37 @@
 from __future__ import annotations
 
 import sys
-import weakref
+from dataclasses import dataclass
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.instance import CURRENT
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from podwire.testing.serving.modules.table import ModuleTable
 
 # Python reads one of these whenever an import finds a module, or its parent, in ``sys.modules``.
 # It gives no other sign of such an import.
 _READ_BY_IMPORTS: Final = ("__spec__", "__path__")
+_TARGET: Final = "__podwire_target__"
 
 
 def callers_table(of_test: ModuleTable) -> ModuleTable:
     """Return the modules of the calling container, or the test's if it has none."""
     instance = CURRENT.get()
     return of_test if instance is None or instance.modules is None else instance.modules
+
+
+@dataclass
+class Target:
+    """The module for which a proxy stands."""
+
+    name: str
+    of_test: ModuleTable
+    # The variables that its first import has defined.
+    names: Collection[str] = ()
 
 
 class ModuleProxy(ModuleType):
@@ -30,22 +43,15 @@ class ModuleProxy(ModuleType):
     second one without reading it.  That caller's copy is created when it uses the module.
     """
 
-    __slots__ = ("_first", "_place")
-
-    def __init__(self, name: str, of_test: ModuleTable, first: ModuleType) -> None:
-        super().__init__(name)
-        ModuleType.__setattr__(self, "_place", (name, of_test))
-        ModuleType.__setattr__(self, "_first", weakref.ref(first))
-
     def __getattribute__(self, attribute: str) -> Any:
-        name, table = _locate(self)
-        if attribute in _READ_BY_IMPORTS:
-            return getattr(_load(self), attribute)
-        if name not in table.modules and not _is_defined(self, attribute):
+        target = _target_of(self)
+        is_use = attribute in target.names and not attribute.startswith("__")
+        is_loaded = target.name in callers_table(target.of_test).modules
+        if not (is_loaded or is_use or attribute in _READ_BY_IMPORTS):
             # Code that searches all of ``sys.modules`` must not import anything.
             return ModuleType.__getattribute__(self, attribute)
-        module = table.modules[name] if name in table.modules else _load(self)
-        submodule = sys.modules.get(f"{name}.{attribute}")
+        module = _load(self)
+        submodule = sys.modules.get(f"{target.name}.{attribute}")
         if type(submodule) is not ModuleProxy:
             return getattr(module, attribute)
         value = getattr(module, attribute) if hasattr(module, attribute) else _load(submodule)
@@ -64,38 +70,41 @@ class ModuleProxy(ModuleType):
         return [] if module is self else dir(module)
 
 
+def turn_into_proxy(empty: ModuleType, target: Target) -> ModuleType:
+    """Convert a module that has not run, and which other threads may already have; return it."""
+    variables = vars(empty)
+    variables[_TARGET] = target
+    empty.__class__ = ModuleProxy
+    for name in variables.keys() - {"__name__", _TARGET}:
+        del variables[name]
+    return empty
+
+
 def unwrapped(value: object) -> object:
     """Return the caller's copy of a module in place of its proxy, and any other value as it is."""
     if type(value) is not ModuleProxy:
         return value
-    name, table = _locate(value)
-    return table.modules.get(name, value)
+    target = _target_of(value)
+    return callers_table(target.of_test).modules.get(target.name, value)
 
 
 def copy_of_test(module: object) -> object:
     """Return what an entry of ``sys.modules`` is for the test; None if only pods have it."""
     if type(module) is not ModuleProxy:
         return module
-    name, of_test = ModuleType.__getattribute__(module, "_place")
-    return of_test.modules.get(name)
+    target = _target_of(module)
+    return target.of_test.modules.get(target.name)
 
 
-def _locate(proxy: ModuleProxy) -> tuple[str, ModuleTable]:
-    name, of_test = ModuleType.__getattribute__(proxy, "_place")
-    return name, callers_table(of_test)
-
-
-def _is_defined(proxy: ModuleProxy, attribute: str) -> bool:
-    """Return whether the source of the module defines a name, judging by its first copy."""
-    first = ModuleType.__getattribute__(proxy, "_first")()
-    if first is None or attribute.startswith("__"):
-        return False
-    return attribute in ModuleType.__getattribute__(first, "__dict__")
+def _target_of(proxy: ModuleProxy) -> Target:
+    target: Target = ModuleType.__getattribute__(proxy, _TARGET)
+    return target
 
 
 def _load(proxy: ModuleProxy) -> object:
-    name, table = _locate(proxy)
+    target = _target_of(proxy)
     try:
-        return table.load(name)
+        return callers_table(target.of_test).load(target.name)
     except AttributeError as error:  # Python would take it for a missing attribute of the proxy
-        raise ImportError(f"the import of {name!r} failed: {error}", name=name) from error
+        text = f"the import of {target.name!r} failed: {error}"
+        raise ImportError(text, name=target.name) from error

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import sys
 import threading
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.serving.modules.project import is_separable, variables_of
-from podwire.testing.serving.modules.proxy import ModuleProxy, callers_table
+from podwire.testing.serving.modules.proxy import (
+    ModuleProxy,
+    Target,
+    callers_table,
+    turn_into_proxy,
+)
 from podwire.testing.serving.modules.table import ModuleTable
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
     from importlib.machinery import ModuleSpec
-    from types import ModuleType
 
 
 class _Finder:
@@ -33,7 +37,7 @@ class _Finder:
             spec = variables_of(module).get("__spec__")
             if spec is not None and is_separable(spec, self._named) and spec.name == name:
                 self.of_test.modules[name] = module
-                sys.modules[name] = ModuleProxy(name, self.of_test, module)
+                sys.modules[name] = turn_into_proxy(ModuleType(name), Target(name, self.of_test))
 
     def restore(self) -> None:
         """Leave only the test's modules in ``sys.modules``."""
@@ -67,7 +71,7 @@ class _Finder:
 
 
 class _Loader:
-    """Stands in for a module's loader, which a namespace package lacks, until the module exists."""
+    """Stands in for a module's loader, which a namespace package lacks, until the module runs."""
 
     def __init__(self, spec: ModuleSpec, of_test: ModuleTable) -> None:
         self._spec, self._loader, self._of_test = spec, spec.loader, of_test
@@ -75,22 +79,16 @@ class _Loader:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._loader, name)
 
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """Create the module as Python would."""
-        spec.loader = self._loader
-        module = importlib.util.module_from_spec(spec)
-        self._loader = spec.loader
-        loader: Any = self
-        spec.loader = loader
-        return module
+    def create_module(self, _: ModuleSpec) -> None:
+        """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run the module for the caller; Python then returns the proxy in ``sys.modules``."""
+        """Run a copy for the caller, and make Python's module the proxy."""
         spec = self._spec
         spec.loader = self._loader
         if sys.modules.get(spec.name) is module:
-            sys.modules[spec.name] = ModuleProxy(spec.name, self._of_test, module)
-            callers_table(self._of_test).adopt(spec, module)
+            turn_into_proxy(module, target := Target(spec.name, self._of_test))
+            target.names = set(variables_of(callers_table(self._of_test).load(spec.name, spec)))
         elif spec.loader is not None:  # the caller imports by hand
             spec.loader.exec_module(module)
 

@@ -35,8 +35,8 @@ class ModuleTable:
         # For each module whose import has begun and has not succeeded.
         self._locks: dict[str, threading.RLock] = {}
 
-    def load(self, name: str) -> Any:
-        """Return a module, after importing it if necessary."""
+    def load(self, name: str, spec: ModuleSpec | None = None) -> Any:
+        """Return a module, after importing it if necessary; Python may have found its spec."""
         if name in self.modules and name not in self._locks:
             return self.modules[name]
         parent = name.rpartition(".")[0]
@@ -44,16 +44,10 @@ class ModuleTable:
         path = importlib.import_module(parent).__path__ if parent and is_missing else None
         with self._importing(name):
             if name not in self.modules:
-                if (spec := self._find(name, path)) is None:
+                if (spec := spec or self._find(name, path)) is None:
                     raise ModuleNotFoundError(f"No module named {name!r}", name=name)
-                self._execute(spec, importlib.util.module_from_spec(spec))
+                self._execute(spec)
         return self.modules[name]
-
-    def adopt(self, spec: ModuleSpec, module: ModuleType) -> None:
-        """Import a module that Python has created, because ``sys.modules`` had no proxy for it."""
-        with self._importing(spec.name):
-            if spec.name not in self.modules:
-                self._execute(spec, module)
 
     def values(self) -> list[object]:
         """Return what the variables of the modules refer to."""
@@ -67,23 +61,25 @@ class ModuleTable:
 
     @contextlib.contextmanager
     def _importing(self, name: str) -> Generator[None]:
-        is_circular = name in self.modules
         lock = self._locks.setdefault(name, threading.RLock())
         is_acquired = lock.acquire(timeout=IMPORT_WAIT_S)
+        is_first = name not in self.modules
         try:
             yield
-            if not is_circular:
+            if is_first:
                 self._locks.pop(name, None)
         finally:
             if is_acquired:
                 lock.release()
 
-    def _execute(self, spec: ModuleSpec, module: ModuleType) -> None:
+    def _execute(self, spec: ModuleSpec) -> None:
+        module = importlib.util.module_from_spec(spec)
         name, variables = spec.name, vars(module)
         if self._is_private:
             variables[PRIVATE_MARK] = True
-        if spec.submodule_search_locations is not None:
-            variables.update(_shared_submodules(name))
+        # These include a module that another thread is about to turn into a proxy.
+        shared = {} if spec.submodule_search_locations is None else _shared_submodules(name)
+        variables.update(shared)
         proxy = sys.modules.get(name)
         self.modules[name] = module
         try:
@@ -92,11 +88,12 @@ class ModuleTable:
         except BaseException:
             del self.modules[name]
             raise
+        # A module may put another object in its place.
         if proxy is not None and (substitute := sys.modules.get(name, proxy)) is not proxy:
             self.modules[name], sys.modules[name] = unwrapped(substitute), proxy
         # Its functions keep their modules even if other code calls them, as ``logging`` may.
         for variable, value in variables.copy().items():
-            if type(value) is ModuleProxy:
+            if type(value) is ModuleProxy and variable not in shared:
                 variables[variable] = unwrapped(value)
         parent, _, child = name.rpartition(".")
         if parent in self.modules:
