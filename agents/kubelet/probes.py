@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubelet.core.texts import EXEC_FAILED, EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet, RedirectError
+from podwire.agents.kubelet.replaced_images import ONLY_BUILT_IN_COMMANDS
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.net.addr import join_host_port
@@ -136,7 +137,8 @@ async def _exec(probe: ProbeSpec, container: Container) -> ProbeResult:
     command = [str(word) for word in probe.detail.get("command") or ()]
     if not command or not container.can_execute(command[0]):
         word = command[0] if command else ""
-        raise _exec_error(EXEC_FAILED + EXECUTABLE_NOT_FOUND.format(word))
+        limit = f"; {ONLY_BUILT_IN_COMMANDS}" if container.rule else ""
+        raise _exec_error(EXEC_FAILED + EXECUTABLE_NOT_FOUND.format(word) + limit)
     # Faults count the packets of the command's sockets as the cluster's.
     caller = CURRENT_OWNER.get()
     CURRENT_OWNER.set(Owner("kubelet", 0, None, is_probe=True))

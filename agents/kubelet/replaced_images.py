@@ -26,6 +26,10 @@ _TOOLS: Final = Image(
     style="gnu",
     files=ETC_FILES,
 )
+ONLY_BUILT_IN_COMMANDS: Final = (
+    "a test's program replaces this image, so the container has only built-in commands and the "
+    "host programs of run(allow_programs=…)"
+)
 
 
 def replaced_image(spec: ContainerSpec) -> PulledImage:

@@ -138,7 +138,8 @@ class Keeper:
                 return False
             if self._rejoin():
                 return True
-            print(f"podwire run: {self._lost} is gone", file=sys.stderr)
+            if not self._pod.rule:  # a workload's pods come and go
+                print(f"podwire run: {self._lost} is gone", file=sys.stderr)
             return False
         if self._ending == signal.SIGTERM:
             return False

@@ -70,6 +70,15 @@ class ImageBlock:
         self.programs = containers.programs
         containers.follow(Informer(client, PODS, namespace=self.rule.namespace), self._select)
 
+    def find_mistake(self) -> Exception | None:
+        """Return the error that keeps the program from ever running, if there is one."""
+        try:
+            for program in self.programs.values():
+                program.check_servable()
+        except Exception as error:
+            return error
+        return self.conflict
+
     def _select(self, pod: Object) -> list[str]:
         """Return the containers of a pod that get the program now."""
         names = [each["name"] for each in containers_of(pod)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.testing.images.pods import not_listening
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.host_health import KeeperRecord
@@ -34,6 +34,7 @@ class KeptProgram:
         self._pod, self._argv, self._options = pod, argv, options
         self._run_log, self._network, self._port = run_log, network, port
         self._keeping: asyncio.Task[None] | None = None
+        self._mistake: UsageError | None = None
 
     def follow(self) -> None:
         """Run the program whenever the container runs."""
@@ -46,7 +47,13 @@ class KeptProgram:
             ) as process:
                 await host_programs.until_exit(process)
         except (OSError, TypeError, ValueError) as error:  # from the options of ``run``
-            self.record.errors.add_rejection(PodwireError(f"run: {error}"))
+            self._mistake = UsageError(f"run: {error}")
+            self.record.errors.add_rejection(self._mistake)
+
+    def check_servable(self) -> None:
+        """Raise the error of a keeper that could not be started."""
+        if self._mistake is not None:
+            raise self._mistake
 
     async def why_not_serving(self) -> str:
         """Return what a client would have to wait for, or ""."""

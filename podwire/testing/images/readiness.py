@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
-from podwire.emulator.host.control.image_rules import containers_of
+from podwire.emulator.host.control.image_rules import containers_of, workload_of
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.client.meta import labels_of, pod_ips
@@ -84,8 +84,10 @@ class ReadinessWait:
                 task.cancel()
 
     async def _problems(self, wanted: str) -> list[Exception]:
-        if conflicts := [each.conflict for each in self._blocks.open.values() if each.conflict]:
-            return [*conflicts]
+        if mistakes := [
+            *filter(None, (each.find_mistake() for each in self._blocks.open.values()))
+        ]:
+            return mistakes
         pods = await self._machines.known_pods(self._api.client, self._namespace)
         can_appear = self._machines.has_real_images
         if not (pods := [pod for pod in pods if missing_images(pod, can_appear=can_appear)]):
@@ -95,7 +97,7 @@ class ReadinessWait:
         template = dig(obj, "spec", "template")
         current = None if template is None else [each["image"] for each in containers_of(template)]
         missing = {
-            f"the image {printable(image)} of container {container}"
+            f"the image {printable(image)} of container {workload_of(pod)}/{container}"
             for pod in pods_of(obj, pods)
             for container, image in missing_images(pod, can_appear=can_appear).items()
             if current is None or image in current
@@ -103,9 +105,11 @@ class ReadinessWait:
         if not missing or await self._has_other_backends(obj, pods):
             return []
         names = ", ".join(sorted(missing))
-        reason = f"{names} is neither built in nor real: pass it as image= to serve() or run()"
+        advice = "pass it as image= to serve() or run()"
         if self._blocks.open:
-            reason += f", beside {', '.join(map(str, self._blocks.open.values()))}"
+            blocks = ", ".join(map(str, self._blocks.open.values()))
+            advice = f"correct or add a block, because none of these selects it: {blocks}"
+        reason = f"{names} is neither built in nor real; {advice}"
         return [UnreachableError(f"{wanted}: {reason}; {await explain_state(self._api, obj)}")]
 
     async def _has_other_backends(self, obj: Object, failed: Iterable[Object]) -> bool:

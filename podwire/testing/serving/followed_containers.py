@@ -26,6 +26,9 @@ class ContainerProgram(Protocol):
     def follow(self) -> None:
         """Run the program whenever the container runs."""
 
+    def check_servable(self) -> None:
+        """Raise the error of a program that can never run."""
+
     async def why_not_serving(self) -> str:
         """Return what a client would have to wait for, or ""."""
 

@@ -142,7 +142,7 @@ class Replica:
         )
 
     async def why_not_serving(self) -> str:
-        """Return what a client would have to wait for, or ""; raise if that cannot help."""
+        """Return what a client would have to wait for, or ""."""
         self.check_servable()
         if (run := self._living()) is None:
             return "is not running"
@@ -229,6 +229,12 @@ class Replica:
         explained = explain_unhooked_accept(error, f"{self._namespace}/{self._pod}")
         if explained is not None:
             self._give_up(explained)
+
+    def _explain_mistake(self, error: UsageError) -> None:
+        """Let ``wait`` raise a mistake in the arguments, since no restart can correct it."""
+        has_port = "" if self._port else ", which gives it no port"
+        error.add_note(f"In container {self.place.container} of pod/{self._pod}{has_port}.")
+        self._unservable = self._unservable or error
 
     def _give_up(self, error: Exception) -> None:
         """Report the first error that makes the program unservable; any thread may call this."""
@@ -405,6 +411,8 @@ class Replica:
             except BaseException as error:  # pytest's outcomes are not of the class Exception
                 explain_failed_start(error, self._pod)
                 self._check_exception(error)
+                if isinstance(error, UsageError) and self.place.container:
+                    self._explain_mistake(error)
                 if not self._fail_start(error):
                     run.instance.fatal_error = error
                     run.instance.fail(error)

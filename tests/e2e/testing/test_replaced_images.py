@@ -131,7 +131,9 @@ async def test_served_code_shares_a_pod_with_other_containers(cluster: Cluster) 
         volumes=[{"name": "data", "emptyDir": {}}],
     )
     await cluster.apply([manifest, service("till")])
-    with pytest.raises(TimeoutError, match=r"will never be ready.*the image till of container web"):
+    with pytest.raises(
+        TimeoutError, match=r"will never be ready.*the image till of container till/web"
+    ):
         await cluster.wait("deployment/till")
     async with cluster.serve(create, image="till"):
         await cluster.wait("deployment/till")

@@ -281,6 +281,32 @@ async def test_different_commands_need_a_container(podwire_cluster: podwire.Clus
     assert now() < began_at + 5
 
 
+@pytest.mark.parametrize(
+    ("program", "spec", "message"),
+    [("no_such_module:app", server(), "no_such_module"), (answering(int), container(), "no port")],
+)
+async def test_a_mistake_in_the_arguments_ends_the_wait(
+    podwire_cluster: podwire.Cluster, program: Any, spec: dict[str, Any], message: str
+) -> None:
+    probed = {**spec, "readinessProbe": {"tcpSocket": {"port": 8000}}}
+    began_at = now()
+    with pytest.raises(podwire.UsageError, match=message):  # noqa: PT012
+        async with podwire_cluster.serve(program, image="shop"):
+            await podwire_cluster.apply(deployment("shop", probed))
+            await podwire_cluster.wait("deployment/shop")
+    assert now() < began_at + 5
+
+
+async def test_a_probe_with_a_command_of_the_image_names_the_limit(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    probe = {"exec": {"command": ["python", "-c", "pass"]}}
+    async with podwire_cluster.serve(idle, image="shop"):
+        await podwire_cluster.apply(deployment("shop", container(readinessProbe=probe)))
+        with pytest.raises(TimeoutError, match="only built-in commands"):
+            await podwire_cluster.wait("deployment/shop", timeout=5)
+
+
 async def test_a_missing_image_and_unused_code_fail_with_their_names(
     podwire_cluster: podwire.Cluster,
 ) -> None:
@@ -289,7 +315,7 @@ async def test_a_missing_image_and_unused_code_fail_with_their_names(
             await podwire_cluster.apply([deployment("shop", server()), service("shop")])
             for name, condition in (("deployment/shop", "ready"), ("service/shop", "served")):
                 began_at = now()
-                with pytest.raises(TimeoutError, match=f"{IMAGE} of container web.*'shpo'"):
+                with pytest.raises(TimeoutError, match=f"{IMAGE} of container shop/web.*'shpo'"):
                     await podwire_cluster.wait(name, condition)
                 assert now() < began_at + 2
 
