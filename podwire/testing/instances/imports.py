@@ -4,13 +4,26 @@ from __future__ import annotations
 
 import sys
 import traceback
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
     from types import FrameType
 
 # A variable of each module that belongs to one container.
 PRIVATE_MARK: Final = "__podwire_private__"
+
+
+class Modules(Protocol):
+    """The copies of the project's modules that one container has, or the test."""
+
+    modules: dict[str, Any]
+
+    def load(self, name: str, spec: ModuleSpec | None = None) -> Any:
+        """Return a module, after importing it if necessary."""
+
+    def values(self) -> list[object]:
+        """Return what the variables of the modules refer to."""
 
 
 def is_private(frame: FrameType) -> bool:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from concurrent.futures import ThreadPoolExecutor
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-    from podwire.testing.serving.modules.table import ModuleTable
+    from podwire.testing.instances.imports import Modules
 
 # What a StatefulSet or a ReplicaSet appends to the names of its pods.
 _REPLICA_SUFFIX: Final = re.compile(r"-(\d+|[bcdfghjklmnpqrstvwxz2456789]{5})$")
@@ -143,7 +143,7 @@ class Instance:
     # Its default kr8s client on each event loop, by that loop's dispatcher.
     kr8s_clients: dict[object, Any] = field(default_factory=dict, repr=False)
     # Its copies of the project's modules, if an import string names its program.
-    modules: ModuleTable | None = field(default=None, repr=False, kw_only=True)
+    modules: Modules | None = field(default=None, repr=False, kw_only=True)
     # The variables that it has set in ``os.environ``; None for those that it has deleted.
     changed_variables: dict[str, str | None] = field(default_factory=dict, repr=False)
     # Its attributes of each ``threading.local`` on the event loop's thread, by the object's ID.

@@ -12,7 +12,7 @@ from podwire.testing.instances.instance import CURRENT
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from podwire.testing.serving.modules.table import ModuleTable
+    from podwire.testing.instances.imports import Modules
 
 # Python reads one of these whenever an import finds a module, or its parent, in ``sys.modules``.
 # It gives no other sign of such an import.
@@ -20,7 +20,7 @@ _READ_BY_IMPORTS: Final = ("__spec__", "__path__")
 _TARGET: Final = "__podwire_target__"
 
 
-def callers_table(of_test: ModuleTable) -> ModuleTable:
+def callers_table(of_test: Modules) -> Modules:
     """Return the modules of the calling container, or the test's if it has none."""
     instance = CURRENT.get()
     return of_test if instance is None or instance.modules is None else instance.modules
@@ -31,7 +31,7 @@ class Target:
     """The module for which a proxy stands."""
 
     name: str
-    of_test: ModuleTable
+    of_test: Modules
     # The variables that its first import has defined.
     names: Collection[str] = ()
 
