@@ -27,9 +27,6 @@ from podwire.testing.backends.processes import RealTime
 from podwire.testing.blocks import block, check_switches
 from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import DEFAULT_NAMESPACE, ClusterPrograms
-from podwire.testing.images.block import check_name
-from podwire.testing.images.kept import KeptProgram
-from podwire.testing.images.pods import port_of, restarts_after_error
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
 from podwire.testing.serving import host_programs
@@ -42,6 +39,9 @@ from podwire.testing.serving.host_replicas import (
     replica_names,
     replica_service,
 )
+from podwire.testing.serving.images.block import check_name
+from podwire.testing.serving.images.kept import KeptProgram
+from podwire.testing.serving.images.pods import port_of, restarts_after_error
 from podwire.testing.serving.manifests import spreading
 from podwire.testing.serving.network.processes import program_names
 from podwire.testing.serving.process import check_startup_timeout
@@ -53,8 +53,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-    from podwire.testing.images.block import ImageBlock
     from podwire.testing.serving.host_replicas import Replica
+    from podwire.testing.serving.images.block import ImageBlock
 
 
 class _Backend(NamedTuple):

@@ -15,10 +15,10 @@ from podwire.testing.backends.processes import Processes, RealTime, run_blocking
 from podwire.testing.connection import Connection
 from podwire.testing.event_loop import running_loop
 from podwire.testing.given_file import GivenFile
-from podwire.testing.images.blocks import ImageBlocks
 from podwire.testing.journal import Journal, is_failure
 from podwire.testing.observer import current_observer
 from podwire.testing.search.plan import ChaosPlan
+from podwire.testing.serving.images.blocks import ImageBlocks
 from podwire.testing.serving.supervision import Supervision
 from podwire.testing.stopped_loops import explain, stopped_replicas
 from podwire.testing.unawaited import reject_unused

@@ -23,9 +23,9 @@ from podwire.testing.conditions import (
     parse_condition,
     why_unreachable,
 )
-from podwire.testing.images.readiness import ReadinessWait, asks_for_readiness
 from podwire.testing.known_exits import Awareness
 from podwire.testing.objects import read_manifest
+from podwire.testing.readiness import ReadinessWait, asks_for_readiness
 from podwire.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:

@@ -31,13 +31,13 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.chosen_network import ChosenNetwork
 from podwire.testing.blocks import block
 from podwire.testing.cluster_objects import TIMEOUT_S, ClusterObjects
-from podwire.testing.images.block import check_name, reject_with_image
-from podwire.testing.images.pods import port_of
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.serving.call_pods import CallPods, locate
 from podwire.testing.serving.calls import bind_call, call_in_pod
 from podwire.testing.serving.host_access import Forwarder
 from podwire.testing.serving.host_health import last_output
+from podwire.testing.serving.images.block import check_name, reject_with_image
+from podwire.testing.serving.images.pods import port_of
 from podwire.testing.serving.manifests import RESOURCES, WORKLOAD_LABEL, Manifests
 from podwire.testing.serving.modules.import_string import separate_modules
 from podwire.testing.serving.modules.shared_state import checking_shared_state
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.testing.history.recorder import History
-    from podwire.testing.images.block import ImageBlock
+    from podwire.testing.serving.images.block import ImageBlock
     from podwire.testing.serving.programs import Program
     from podwire.testing.serving.supervision import Watch
 

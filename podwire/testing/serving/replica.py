@@ -16,13 +16,18 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.mounts import check_local, mounts_on_host
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.testing.images.pods import keeps_running, not_listening, restarts_after_error, rule_of
 from podwire.testing.instances.freezer import can_hold
 from podwire.testing.instances.instance import Instance, State, outside_pods
 from podwire.testing.instances.ownership import OlderObjects
 from podwire.testing.known_exits import EXIT_KILLED
 from podwire.testing.serving import signals
 from podwire.testing.serving.failures import explain_failed_start
+from podwire.testing.serving.images.pods import (
+    keeps_running,
+    not_listening,
+    restarts_after_error,
+    rule_of,
+)
 from podwire.testing.serving.network.native_code import wait_for_background_threads
 from podwire.testing.serving.network.ports import Port
 from podwire.testing.serving.network.tcp_transport import (

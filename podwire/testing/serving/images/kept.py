@@ -6,9 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.testing.images.pods import not_listening
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.host_health import KeeperRecord
+from podwire.testing.serving.images.pods import not_listening
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

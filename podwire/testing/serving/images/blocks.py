@@ -22,8 +22,8 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import uid_of
 from podwire.emulator.kube.client.resource import CONFIGMAPS, PODS
 from podwire.testing.conditions import is_ready
-from podwire.testing.images.block import ImageBlock
-from podwire.testing.images.pods import rule_of
+from podwire.testing.serving.images.block import ImageBlock
+from podwire.testing.serving.images.pods import rule_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence

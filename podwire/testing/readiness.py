@@ -19,8 +19,14 @@ from podwire.emulator.kube.client.meta import labels_of, pod_ips
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.testing.advice import explain_state
 from podwire.testing.conditions import UnreachableError, describe_state, is_ready
-from podwire.testing.images.pods import has_ended, keeps_running, missing_images, pods_of, rule_of
 from podwire.testing.polling import pause_after
+from podwire.testing.serving.images.pods import (
+    has_ended,
+    keeps_running,
+    missing_images,
+    pods_of,
+    rule_of,
+)
 from podwire.testing.watches import until_served
 
 if TYPE_CHECKING:
@@ -28,8 +34,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.testing.backends.machines import Machines
-    from podwire.testing.images.blocks import ImageBlocks
     from podwire.testing.objects import Objects
+    from podwire.testing.serving.images.blocks import ImageBlocks
 
 READINESS: Final = ("ready", "served", *("condition=" + each for each in ("ready", "available")))
 COMPLETION: Final = "condition=complete"

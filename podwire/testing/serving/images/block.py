@@ -11,7 +11,7 @@ from podwire.emulator.host.control.image_rules import containers_of, workload_of
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.resource import PODS
-from podwire.testing.images.pods import has_ended, rule_of
+from podwire.testing.serving.images.pods import has_ended, rule_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
