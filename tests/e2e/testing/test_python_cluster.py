@@ -140,7 +140,7 @@ async def test_any_kind_of_program_can_be_a_pod(running: Cluster) -> None:
         with pytest.raises(ConnectionRefusedError):
             await running.network("client").open_connection("localhost", 81)
     with pytest.raises(UsageError, match="expected an aiohttp application, an ASGI"):
-        async with running.serve("web:app", name="web", port=80):  # type: ignore[arg-type]
+        async with running.serve(7, name="web", port=80):  # type: ignore[arg-type]
             pass
 
 

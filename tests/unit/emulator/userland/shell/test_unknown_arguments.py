@@ -192,6 +192,8 @@ def test_every_module_that_defines_a_command_is_covered() -> None:
         "podwire.emulator.userland.shell.commands.table",  # an example in its docstring
         # It makes commands of the programs of images, which the next test covers.
         "podwire.agents.kubelet.container",
+        # Its commands pass all their arguments to programs of the host.
+        "podwire.agents.node.control.programs.host_containers",
         # It has the CLI's parser; see tests/sim/apps/browser/test_commands.py.
         "podwire.cli.virtual_shell.commands",
     }
