@@ -103,8 +103,9 @@ async def reset_ends(call: Call, kernel: Kernel) -> None:
 
 def blackhole_ends(call: Call, kernel: Kernel) -> None:
     """Drop all later segments of the listed sockets, without notifying their programs."""
-    for name, blackhole in (("paired", Blackhole.INPUT), ("unpaired", Blackhole.BOTH)):
-        for key, found in _find(call.param(name, list), kernel):
+    paired, unpaired = call.param("paired", list), call.param("unpaired", list)
+    for ends, blackhole in ((paired, Blackhole.INPUT), (unpaired, Blackhole.BOTH)):
+        for key, found in _find(ends, kernel):
             if isinstance(found, HostLink):
                 found.blackhole(key, blackhole)
             else:

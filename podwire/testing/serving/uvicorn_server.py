@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.server import ServerState
 
 from podwire.testing.instances.instance import is_dead, is_terminating
 from podwire.testing.serving.asgi_errors import WatchedApp
@@ -22,8 +23,6 @@ from podwire.testing.serving.programs import SHUTDOWN_S
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
-
-    from uvicorn.server import ServerState
 
     from podwire.testing.serving.programs import AsgiApp, ProtocolFactory
 
@@ -65,11 +64,28 @@ class _OrderedSet[T](MutableSet[T]):
         self._members.pop(value, None)
 
 
+class _State(ServerState):
+    def __init__(self) -> None:
+        super().__init__()
+        self.connections = cast("set[Any]", _OrderedSet())
+
+
+class _Server(uvicorn.Server):
+    """A server whose runs depend neither on optional packages nor on memory addresses."""
+
+    def __init__(self, app: WatchedApp) -> None:
+        config = _Config(app, http=H11Protocol, ws="wsproto", workers=1)
+        config.load()
+        super().__init__(config)
+        self.server_state = _State()
+        self.lifespan = config.lifespan_class(config)
+
+
 @contextlib.asynccontextmanager
 async def started_on_uvicorn(application: AsgiApp) -> AsyncGenerator[ProtocolFactory]:
     """Run the lifespan of an application around a block, which gets Uvicorn's protocol."""
     app = WatchedApp(application)
-    server = _create_server(app)
+    server = _Server(app)
     try:
         with contextlib.suppress(SystemExit):  # Uvicorn's response to a failed startup
             await server.startup(sockets=[])
@@ -87,16 +103,6 @@ async def started_on_uvicorn(application: AsgiApp) -> AsyncGenerator[ProtocolFac
     finally:
         if not is_dead():
             await app.end_lifespan()
-
-
-def _create_server(app: WatchedApp) -> uvicorn.Server:
-    """Create a server whose runs depend neither on optional packages nor on memory addresses."""
-    config = _Config(app, http=H11Protocol, ws="wsproto", workers=1)
-    config.load()
-    server = uvicorn.Server(config)
-    server.lifespan = config.lifespan_class(config)
-    server.server_state.connections = cast("set[Any]", _OrderedSet())
-    return server
 
 
 @contextlib.asynccontextmanager

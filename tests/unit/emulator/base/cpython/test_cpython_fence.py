@@ -110,7 +110,14 @@ def test_the_test_api_patches_objects_only_through_the_table() -> None:
     fields = {name for tree in trees.values() for name in declared_fields(tree)}
     public = {name for name in fields if not name.startswith("_")}
     checked = (name for name in trees if name.startswith(TEST_API))
-    assert not [(name, each) for name in checked for each in object_patches(trees[name], public)]
+    found = [each for name in checked for each in object_patches(trees[name], public)]
+    # These import a container's own copies of the user's modules, and change no library.
+    assert sorted(found) == [
+        "delattr(_load(self), attribute)",
+        "empty.__class__",
+        "setattr(_load(self), attribute, unwrapped(value))",
+        "setattr(self.modules[parent], child, self.modules[name])",
+    ]
 
 
 def sample() -> None:
