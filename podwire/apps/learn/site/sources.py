@@ -36,6 +36,11 @@ _UNUSED: Final = re.compile(
     r"|^podwire/cluster/(component_table|components/upstream|launch|multihost)[./]"
     rf"|^podwire/testing/(?!({'|'.join(_OF_TEST_API)})\.py)"
     r"|^podwire/agents/(apiserver/upstream|node/terminal)/"
+    # Real programs and images.
+    r"|^podwire/agents/kubelet/(core/mounts|program_streams|real_containers|volume_directories)\."
+    r"|^podwire/cluster/client/probe_commands\."
+    r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
+    r"|^podwire/emulator/host/linux/(pause|program_output|route_import|router_link|runner)\."
     r"|^podwire/apps/learn/(session|(walkthrough_)?verification)\.py"
     r"|^podwire/(map/ui/(browser|published|server)|etcd/server/(flags|restore))\.py"
     # The clients, zones and DNSSEC of dnspython, and aiohttp's support for tests and Gunicorn.

@@ -25,12 +25,16 @@ DNS_IMPORT = re.compile(r"^ *(?:import|from) (dns\.[\w.]+)", re.MULTILINE)
 FOR_TYPES = re.compile(r"\nif TYPE_CHECKING:\n(?:(?: .*)?\n)*")
 # Imports in functions and programs that only the host runs.
 HOST_ONLY_IMPORTS = {
+    ("agents.kubelet.daemon", "agents.kubelet.real_containers"),
+    ("agents.kubelet.replaced_images", "agents.kubelet.volume_directories"),
     ("agents.node.daemon", "agents.node.terminal.packet_log"),
     ("agents.node.services", "agents.node.terminal.protocol_log"),
+    ("agents.node.services", "emulator.host.linux.host_namespaces"),
     ("cli.faults.heal", "testing.attached.leftovers"),
     ("cli.logs", "cli.machines.logs"),
     ("cli.main", "cli.completion"),
     ("cli.main", "cli.completion.request"),
+    ("emulator.host.linux.runner_client", "emulator.host.linux.runner"),
     ("emulator.userland.workloads.stored_images", "emulator.host.oci.pulling"),
 }
 
