@@ -40,7 +40,10 @@ _UNUSED: Final = re.compile(
     r"|^podwire/agents/kubelet/(core/mounts|program_streams|real_containers|volume_directories)\."
     r"|^podwire/cluster/client/probe_commands\."
     r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
-    r"|^podwire/emulator/host/linux/(pause|program_output|route_import|router_link|runner)\."
+    r"|^podwire/emulator/host/linux/(pause|program_output|route_import|router_link)\."
+    r"|^podwire/emulator/host/linux/runner(_client)?\."
+    r"|^podwire/agents/node/control/programs/(host_containers|joined)\."
+    r"|^podwire/agents/routed/node/(process|real_node)\."
     r"|^podwire/apps/learn/(session|(walkthrough_)?verification)\.py"
     r"|^podwire/(map/ui/(browser|published|server)|etcd/server/(flags|restore))\.py"
     # The clients, zones and DNSSEC of dnspython, and aiohttp's support for tests and Gunicorn.

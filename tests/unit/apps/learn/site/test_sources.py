@@ -27,14 +27,15 @@ FOR_TYPES = re.compile(r"\nif TYPE_CHECKING:\n(?:(?: .*)?\n)*")
 HOST_ONLY_IMPORTS = {
     ("agents.kubelet.daemon", "agents.kubelet.real_containers"),
     ("agents.kubelet.replaced_images", "agents.kubelet.volume_directories"),
+    ("agents.node.control.handlers", "agents.node.control.programs.joined"),
     ("agents.node.daemon", "agents.node.terminal.packet_log"),
     ("agents.node.services", "agents.node.terminal.protocol_log"),
     ("agents.node.services", "emulator.host.linux.host_namespaces"),
+    ("agents.routed.network", "agents.routed.node.real_node"),
     ("cli.faults.heal", "testing.attached.leftovers"),
     ("cli.logs", "cli.machines.logs"),
     ("cli.main", "cli.completion"),
     ("cli.main", "cli.completion.request"),
-    ("emulator.host.linux.runner_client", "emulator.host.linux.runner"),
     ("emulator.userland.workloads.stored_images", "emulator.host.oci.pulling"),
 }
 
