@@ -26,8 +26,9 @@ class ContainerProgram(Protocol):
     def follow(self) -> None:
         """Run the program whenever the container runs."""
 
-    def check_servable(self) -> None:
-        """Raise the error of a program that can never run."""
+    @property
+    def unservable(self) -> Exception | None:
+        """Why the program can never run, if that is known."""
 
     async def why_not_serving(self) -> str:
         """Return what a client would have to wait for, or ""."""

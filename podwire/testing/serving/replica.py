@@ -118,7 +118,7 @@ class Replica:
         # The name under which the container's /etc/hosts has the pod's addresses.
         self._hostname = self._pod
         # Why the program cannot be served.
-        self._unservable: Exception | None = None
+        self.unservable: Exception | None = None
         self._runs: deque[Process] = deque()
         self._following: asyncio.Task[None] | None = None
         self._serving: asyncio.Task[None] | None = None
@@ -217,8 +217,8 @@ class Replica:
 
     def check_servable(self) -> None:
         """Raise the error that has made the program unservable since its start, if any."""
-        if self._unservable is not None:
-            raise self._unservable
+        if self.unservable is not None:
+            raise self.unservable
 
     def _check_stoppable(self) -> None:
         """Fail the block if a fault cannot stop the program's tasks."""
@@ -239,13 +239,13 @@ class Replica:
         """Let ``wait`` raise a mistake in the arguments, since no restart can correct it."""
         has_port = "" if self._port else ", which gives it no port"
         error.add_note(f"In container {self.place.container} of pod/{self._pod}{has_port}.")
-        self._unservable = self._unservable or error
+        self.unservable = self.unservable or error
 
     def _give_up(self, error: Exception) -> None:
         """Report the first error that makes the program unservable; any thread may call this."""
-        if self._unservable is not None:
+        if self.unservable is not None:
             return
-        self._unservable = error
+        self.unservable = error
         with contextlib.suppress(RuntimeError):  # a thread may outlive the loop
             self._loop.call_soon_threadsafe(self._on_given_up, error, context=self._outside.copy())
 
@@ -336,7 +336,7 @@ class Replica:
         """Raise ``error`` in the test if it still waits for the first start."""
         if self._first_start is None or self._first_start.done():
             return False
-        self._first_start.set_exception(self._unservable or error)
+        self._first_start.set_exception(self.unservable or error)
         return True
 
     async def _on_state(self, state: str) -> None:

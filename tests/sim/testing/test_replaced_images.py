@@ -174,6 +174,30 @@ async def test_containers_of_one_image_get_their_own_programs(
         assert events == ["migrated", "worker of sidecar", "worker of mail"]
 
 
+async def test_namespace_and_port_select_and_configure_containers(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    workers = []
+
+    async def work() -> None:
+        workers.append(podwire.current_pod())
+        await idle()
+
+    team = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "team"}}
+    other_port = service("shop")
+    other_port["spec"]["ports"][0]["targetPort"] = 9000
+    async with (
+        podwire_cluster.serve(answering(lambda: "web"), image="shop", port=9000),
+        podwire_cluster.serve(work, image="shop", namespace="team", port=0),
+    ):
+        await podwire_cluster.apply([team, deployment("shop", server()), other_port])
+        await podwire_cluster.apply(deployment("mail", server()), namespace="team")
+        await podwire_cluster.wait("deployment/shop")
+        await podwire_cluster.wait("deployment/mail", namespace="team")
+        assert await ask(podwire_cluster) == ["web"]
+    assert [name.partition("-")[0] for name in workers] == ["mail"]
+
+
 async def test_a_job_ends_with_its_program(podwire_cluster: podwire.Cluster) -> None:
     def migrate() -> None:
         if os.environ.get("BROKEN"):

@@ -72,12 +72,8 @@ class ImageBlock:
 
     def find_mistake(self) -> Exception | None:
         """Return the error that keeps the program from ever running, if there is one."""
-        try:
-            for program in self.programs.values():
-                program.check_servable()
-        except Exception as error:
-            return error
-        return self.conflict
+        mistakes = (program.unservable for program in self.programs.values())
+        return next(filter(None, mistakes), self.conflict)
 
     def _select(self, pod: Object) -> list[str]:
         """Return the containers of a pod that get the program now."""

@@ -34,7 +34,8 @@ class KeptProgram:
         self._pod, self._argv, self._options = pod, argv, options
         self._run_log, self._network, self._port = run_log, network, port
         self._keeping: asyncio.Task[None] | None = None
-        self._mistake: UsageError | None = None
+        # Why its keeper could not be started.
+        self.unservable: UsageError | None = None
 
     def follow(self) -> None:
         """Run the program whenever the container runs."""
@@ -47,13 +48,8 @@ class KeptProgram:
             ) as process:
                 await host_programs.until_exit(process)
         except (OSError, TypeError, ValueError) as error:  # from the options of ``run``
-            self._mistake = UsageError(f"run: {error}")
-            self.record.errors.add_rejection(self._mistake)
-
-    def check_servable(self) -> None:
-        """Raise the error of a keeper that could not be started."""
-        if self._mistake is not None:
-            raise self._mistake
+            self.unservable = UsageError(f"run: {error}")
+            self.record.errors.add_rejection(self.unservable)
 
     async def why_not_serving(self) -> str:
         """Return what a client would have to wait for, or ""."""
