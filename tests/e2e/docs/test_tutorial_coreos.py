@@ -144,8 +144,9 @@ def prepare(coreos: Podwire, laptop: TypedTerminal) -> None:
     reserved.write_text(LAST_BEFORE)
     assert laptop.type("./kubectl create -f frontend.yaml") == 'deployment "frontend" created\n'
     wait_for("the frontend runs", lambda: all_run(coreos, 4))
-    # The kubelet sends its events a moment later, and this one last.
-    wait_for("its events are there", lambda: "Started" in events_of(coreos, "frontend"))
+    # The scheduler and the kubelet each send their events a moment later, and these last.
+    last = {"Scheduled", "Started"}
+    wait_for("its events are there", lambda: last <= events_of(coreos, "frontend"))
     coreos.kubectl("delete", "events", "--all")
 
 
