@@ -16,6 +16,15 @@ def usable_cpus(root: Path = Path("/")) -> float:
     return min([cpus or 1, *_cpu_quotas(root)])
 
 
+def other_runnable_per_cpu(root: Path = Path("/")) -> float:
+    """Return how many other threads run or wait to run now, for each CPU; 0 if unknown."""
+    for line in _lines(root / "proc/loadavg"):
+        # The fourth field is RUNNABLE/ALL, and counts the whole host even in a container.
+        runnable = int(line.split()[3].partition("/")[0])
+        return (runnable - 1) / (os.cpu_count() or 1)
+    return 0.0
+
+
 def free_memory_bytes(root: Path = Path("/")) -> int | None:
     """Return the least of what the host has free and what cgroups allow; None if unknown."""
     memory = [

@@ -55,6 +55,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.exchange import Exchange
+    from podwire.agents.gossip.core.host_load import HostLoad
     from podwire.agents.gossip.core.keyring import KeyRing
     from podwire.agents.gossip.core.links.paths import FastestPath
     from podwire.agents.gossip.core.links.report import LinkProblem
@@ -269,6 +270,11 @@ class Membership:
     def report_fits(self) -> bool:
         """False if this node's other tags leave too little room for its link report."""
         return self._router is None or self._router.report_fits
+
+    @property
+    def host_load(self) -> HostLoad:
+        """Takes the readings of the host's run queue, which extend the links' timeouts."""
+        return self._time.host_load
 
     # -- commands ----------------------------------------------------------------------------------
 

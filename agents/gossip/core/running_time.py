@@ -9,6 +9,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from podwire.agents.gossip.core.host_load import HostLoad
+
 # Timers are often a few milliseconds late.  A delay of this length means that the process did not
 # run.
 STALL_S: Final = 0.1
@@ -19,6 +21,11 @@ ROUNDING_S: Final = 1e-6
 # Recent stalls add up to at most this, and count half after this much running time.
 MAX_RECENT_STALLS_S: Final = 2.0
 STALL_HALF_LIFE_S: Final = 4.0
+# A process that has missed time shares a busy host with its peers, which then answer late.  Each
+# second of recent stalls extends the links' timeouts by this factor.
+PATIENCE_EACH_STALL_S: Final = 3.0
+# Longer recent stalls distort the round trips that the process measures.
+STARVED_S: Final = 1 / 6
 
 
 class RunningTime:
@@ -26,6 +33,7 @@ class RunningTime:
 
     def __init__(self, now: float) -> None:
         self.missed_s = 0.0
+        self.host_load = HostLoad()
         self._last = now
         self._timer = math.inf
         self._stalls_s = 0.0
@@ -35,6 +43,16 @@ class RunningTime:
     def recent_stalls_s(self) -> float:
         """How much time the process has missed lately, which shows how busy its host is."""
         return self._stalls_s * math.pow(0.5, (self._last - self._stalled_at) / STALL_HALF_LIFE_S)
+
+    @property
+    def patience(self) -> float:
+        """The factor by which a lack of CPU time may delay the answers of peers."""
+        return max(1 + PATIENCE_EACH_STALL_S * self.recent_stalls_s, self.host_load.slowdown)
+
+    @property
+    def is_starved(self) -> bool:
+        """True if the process has lately missed too much time to trust its own measurements."""
+        return self.recent_stalls_s > STARVED_S
 
     @property
     def last(self) -> float:

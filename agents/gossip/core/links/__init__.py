@@ -14,10 +14,10 @@ responses are missing, ``sizes`` sends full-sized pings; a link that drops only 
 **Cost.**  The ``estimator`` of a link reduces its round trip, its loss and its outages to one
 ``Cost``.  While an estimate is uncertain, the ``sampler`` sends further pings, within one budget.
 
-**Timeouts.**  ``policy`` has the timers.  A process that has waited for the CPU expects late
+**Timeouts.**  ``policy`` has the timers.  If processes wait for the CPU, a node expects late
 answers: its ``patience`` rises above 1, and multiplies the timeouts and most pauses.  With much of
-it, the host is *busy*, and the node does not measure latency, hurry a verdict or notify through
-witnesses.
+it, the host is *busy*, and the node does not hurry a verdict or notify through witnesses.  If the
+node has waited itself, it is *starved*, and measures neither latency nor outages.
 
 **Paths.**  ``advertiser`` puts the exceptions into a serf tag (``report``).  ``flooding`` brings it
 to every node, and ``digests`` finds those that missed it.  ``graph`` holds all reports, and

@@ -88,7 +88,7 @@ class Estimator:
 
     def add_round_trip(self, seconds: float, peak_s: float, now: float) -> None:
         """Take the round trip of an ack, and the longest recent one."""
-        if self._policy.is_host_busy:
+        if self._policy.is_starved:
             return
         limit_s = SLOW_TIMEOUTS * self._policy.timeout_s / (2 if self.cost.is_slow else 1)
         self.cost = self.cost._replace(is_slow=peak_s > limit_s)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.agents.gossip.core.host_load import READINGS
 from tests.generated.routing.changes import Flow
 from tests.generated.routing.graph import Graph, both_ways
 from tests.generated.routing.network import Network
@@ -90,6 +91,22 @@ def test_a_dead_relay_takes_a_hurried_timeout(links: set[Link], flow: Link, rela
     network = converged(links, flow)
     network.kill(relay)
     assert 0 < outage_s(network, *flow) < MAX_OUTAGE_S
+
+
+@pytest.mark.parametrize(("others_per_cpu", "takes_detour"), [(0, True), (3, False)])
+def test_a_busy_host_explains_a_short_silence(others_per_cpu: float, takes_detour: bool) -> None:
+    network = converged(ring(5), (0, 2))
+    for host in network.hosts.values():
+        for _ in range(READINGS):
+            host.member.host_load.add_reading(others_per_cpu, network.now)
+    network.graph.cuts.update(both_ways([(0, 1), (1, 2)]))
+    network.run_until(network.now + 0.6)
+    replies: list[float] = []
+    network.send_pod_packet(0, 2, lambda: replies.append(network.now))
+    network.run_until(network.now + 0.05)
+    assert bool(replies) == takes_detour
+    # A silence that lasts is a failure on any host.
+    assert outage_s(network, 0, 2) < 1
 
 
 def test_the_node_that_reports_its_link_to_a_dead_relay_keeps_probing_it() -> None:

@@ -364,9 +364,9 @@ def test_a_latency_that_rises_gradually_is_a_change_and_is_retested() -> None:
     assert (near.advertised("slow"), near.take_changes()) == (set(), True)
 
 
-def test_on_a_busy_host_no_link_counts_as_very_slow() -> None:
+def test_for_a_starved_node_no_link_counts_as_very_slow() -> None:
     near = Neighborhood(2)
-    near.policy.patience, near.delays[2] = 2.0, 1.0
+    near.policy.patience, near.policy.is_starved, near.delays[2] = 2.0, True, 1.0
     near.links.check(2, 0.0)
     near.run(4)
     assert near.advertised("slow") == set()
