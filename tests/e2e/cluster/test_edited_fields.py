@@ -8,20 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import json
+import socket
 from typing import TYPE_CHECKING
 
 import pytest
 
 import podwire
 from podwire.cluster.spec.cluster_file import load_spec
+from tests.support import builders
+from tests.support.bgp import bmp_collector
 from tests.support.cluster.every_field import NETWORKS
-from tests.support.cluster.field_checks import CHECKS, expect, manifest, start_pods
+from tests.support.cluster.field_checks import CHECKS, DEADLINE_S, expect, manifest, start_pods
 from tests.support.cluster.field_edits import FILES, edits_of
+from tests.support.cluster.joined_programs import skip_without_namespaces
+from tests.support.cluster.restarted_clusters import Supervised, launched
 from tests.support.harness import Podwire, wait_for
-from tests.support.loopback import OWN_PREFIX
-from tests.support.terminals import Terminals, etcd_flags, name_with_free_block
+from tests.support.net.outside_names import HERE, outside_names
+from tests.support.programs.image_archives import busybox_layer, image, save_docker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,76 +34,6 @@ if TYPE_CHECKING:
     from tests.support.cluster.every_field import File
 
 pytestmark = pytest.mark.e2e
-ETCD = f"http://{OWN_PREFIX}.16.51:2379"
-
-
-class Supervised:
-    """A cluster of ``podwire up``."""
-
-    def __init__(self, home: Path) -> None:
-        self.podwire = Podwire(home, name_with_free_block("f"), builtin_kubectl=True)
-        self.podwire.dns = True
-        self.path = home / f"{self.podwire.name}.yaml"
-
-    def save(self, file: File) -> None:
-        self.path.write_text(json.dumps(file | {"name": self.podwire.name}))
-
-    def start(self, file: File) -> None:
-        self.save(file)
-        self.podwire.podwire("up", str(self.path), "--detach", "--with-parent")
-
-    def stop(self) -> None:
-        self.podwire.podwire("stop")
-
-    def refusal(self, file: File) -> str:
-        self.save(file)
-        done = self.podwire.podwire("up", str(self.path), "--detach", "--with-parent", check=False)
-        assert done.code == 2, done.out
-        return done.err
-
-    def close(self) -> None:
-        self.podwire.podwire("down", check=False)
-
-
-class Separate(Supervised):
-    """Components in terminals; etcd keeps running."""
-
-    def __init__(self, home: Path, data: Path) -> None:
-        super().__init__(home)
-        self._terminals = Terminals(self.podwire)
-        self._terminals.role("etcd", "etcd", *etcd_flags(data, ETCD))
-
-    def _start_control_plane(self, file: File) -> None:
-        self.save(file)
-        self._terminals.role("plane", "controlplane", str(self.path), f"--etcd-endpoints={ETCD}")
-
-    def start(self, file: File) -> None:
-        self._start_control_plane(file)
-        # An earlier node would start with the last run's settings, and then restart.
-        wait_for("the control plane is ready", functools.partial(self._is_ready, "plane"))
-        machines = load_spec(json.dumps(file)).machines
-        for name in (each.name for each in machines):
-            self._terminals.role(name, "node", str(self.path), f"--name={name}")
-        for name in (each.name for each in machines):
-            wait_for(f"{name} is ready", functools.partial(self._is_ready, name))
-
-    def _is_ready(self, name: str) -> bool:
-        screen = self._terminals.screen(name).read_text()
-        assert self._terminals.running[name].is_running(), screen
-        return " ready: " in screen
-
-    def stop(self) -> None:
-        for name in [*self._terminals.running][:0:-1]:
-            assert self._terminals.interrupt(name) == 0
-
-    def refusal(self, file: File) -> str:
-        self._start_control_plane(file)
-        assert self._terminals.running.pop("plane").wait(60) == 2
-        return self._terminals.screen("plane").read_text()
-
-    def close(self) -> None:
-        self._terminals.close()
-        super().close()
 
 
 @pytest.fixture
@@ -107,8 +41,7 @@ def cluster(
     launch: str, home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Supervised]:
     monkeypatch.setenv("PODWIRE_HOME", str(home))
-    cluster = Supervised(home) if launch == "up" else Separate(home, tmp_path / "etcd")
-    with contextlib.closing(cluster):
+    with contextlib.closing(launched(launch, home, tmp_path / "etcd")) as cluster:
         yield cluster
 
 
@@ -150,6 +83,9 @@ def test_each_field_is_applied_or_refused(launch: str, group: str, cluster: Supe
         before = before | {"dns": False}
         both = (*CHECKS["all"], *CHECKS[group])
         checks = {function for function, fields in both if {*fields} & {*edits.applied}}
+    if group == "routed":
+        # A router's name and a link's ends have no default, so another name stands for that.
+        before = json.loads(json.dumps(before).replace('"r2"', '"earlier"'))
     cluster.start(before)
     create_old_objects(cluster.podwire, pod_nodes(file)[0])
     cluster.stop()
@@ -169,6 +105,68 @@ def test_each_field_is_applied_or_refused(launch: str, group: str, cluster: Supe
 
     failures = podwire.run(main)
     assert not failures, "\n".join(failures)
+
+
+@pytest.mark.thorough("separate")
+@pytest.mark.parametrize("launch", ["up", "separate"])
+def test_servers_on_the_host_are_added(cluster: Supervised) -> None:
+    cluster.start({"nodes": 1, "network": "calico"})
+    cluster.stop()
+    with outside_names() as dns_port, socket.create_server((HERE, 0)) as collector:
+        network = {"type": "calico", "bmp": f"{HERE}:{collector.getsockname()[1]}"}
+        cluster.start({"nodes": 1, "network": network, "externalDNS": f"{HERE}:{dns_port}"})
+        collector.settimeout(DEADLINE_S)
+        with collector.accept()[0] as connection:
+            messages, _ = bmp_collector.parse(connection.recv(65536))
+        assert messages[0].kind == bmp_collector.INITIATION
+
+        async def main() -> None:
+            async with podwire.Cluster.attach(cluster.podwire.name) as attached:
+                await start_pods(attached, "node-0", "node-0")
+                await expect(attached, "probe", "dig +short shop.example.", r"192\.0\.2\.7")
+
+        podwire.run(main)
+
+
+@pytest.mark.parametrize("launch", ["up"])
+def test_real_images_and_their_host_paths_are_allowed(cluster: Supervised, tmp_path: Path) -> None:
+    skip_without_namespaces()
+    save_docker(tmp_path / "tools.tar", "tools:1", image((busybox_layer(),), {"Cmd": ["sh"]}))
+    cluster.podwire.subcommand("images", "load", str(tmp_path / "tools.tar"))
+    (data := tmp_path / "data").mkdir()
+    data.chmod(0o777)  # the container's root may be another user of the host
+    writer = builders.pod(
+        "writer",
+        image="tools:1",
+        command=["touch", "/data/written"],
+        container={"volumeMounts": [{"name": "data", "mountPath": "/data"}]},
+        volumes=[{"name": "data", "hostPath": {"path": str(data)}}],
+    )
+    file = {"nodes": 1, "dns": False}
+    cluster.start(file)
+    cluster.podwire.kubectl("create", "-f", "-", stdin=json.dumps(writer))
+    wait_for("the pull fails", lambda: "ImagePull" in cluster.podwire.kubectl("get", "pods").out)
+    cluster.stop()
+    cluster.start(file | {"images": {"source": "local", "hostPaths": [str(data)]}})
+    wait_for("the real program has written to the host", (data / "written").exists)
+
+
+@pytest.mark.parametrize("launch", ["separate"])
+def test_a_topology_of_separate_components_is_replaced(cluster: Supervised, tmp_path: Path) -> None:
+    async def check(unlinked: str, linked: str) -> None:
+        async with podwire.Cluster.attach(cluster.podwire.name) as attached:
+            await expect(attached, "a", f"ping -c 1 -W 1 {linked}", " 1 received")
+            await expect(attached, "a", f"ping -c 1 -W 1 {unlinked}", " 0 received")
+
+    (edges := tmp_path / "edges.txt").write_text("a c\nb c\n")
+    file = {"nodes": ["a", "b", "c"], "dns": False}
+    cluster.start(file)
+    cluster.stop()
+    cluster.start(file | {"topology": {"text": "nodes 3\nlink 0 1\nlink 1 2\n"}})
+    podwire.run(lambda: check("c", "b"))
+    cluster.stop()
+    cluster.start(file | {"topology": {"file": str(edges)}})
+    podwire.run(lambda: check("b", "c"))
 
 
 @pytest.mark.thorough("*-calico", "*-gossip")

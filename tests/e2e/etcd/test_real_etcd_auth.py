@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
+import shutil
 from typing import TYPE_CHECKING
 
 import pytest
@@ -65,6 +67,25 @@ async def test_a_cluster_runs_on_an_etcd_with_tls_and_a_restricted_user(
             async with EtcdClient([etcd.endpoint], access=ROOT, ssl=tls) as client:
                 leases = await client.get(b"/coreos.com/network/subnets/", prefix=True)
                 assert leases.count == 2
+
+            # A restart takes the edited credentials; the earlier ones no longer work.
+            await asyncio.to_thread(podwire.podwire, "stop")
+            async with caller(etcd.endpoint, ROOT, ssl=tls) as root:
+                await root("Auth/UserDelete", name="podwire")
+                await root("Auth/UserAdd", name="successor", password="s3cret")
+                await root("Auth/UserGrantRole", user="successor", role="cluster")
+            renewed = files.access("renewed")
+            cacert = shutil.copy(shown.cacert, tmp_path / "ca.pem")
+            for path in (shown.cert, shown.key):
+                await asyncio.to_thread(os.remove, path)
+            access = {"user": "successor", "password": "s3cret", "cacert": str(cacert)}
+            access |= {"cert": renewed.cert, "key": renewed.key}
+            file = json.dumps({"nodes": 2, "etcd": {"endpoints": [etcd.endpoint], **access}})
+            await asyncio.to_thread(podwire.podwire, "up", "-", "--detach", stdin=file)
+            status = await asyncio.to_thread(podwire.status)
+            assert [node["ready"] for node in status["nodes"]] == [True, True]
+            exports = (await asyncio.to_thread(podwire.podwire, "env")).out.splitlines()
+            assert f"export ETCDCTL_CACERT={cacert}" in exports
         finally:
             await asyncio.to_thread(podwire.podwire, "down")
     finally:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.gossip import protocol_fields
 from tests.support.cluster.every_field import NETWORKS, File
 from tests.support.cluster.field_edits import (
     FILES,
@@ -14,6 +13,7 @@ from tests.support.cluster.field_edits import (
     schema_fields,
     without,
 )
+from tests.support.networks import gossip_edits
 
 # The fields that those files do not have, or that they cannot lack.
 REFUSED: dict[str, File] = {
@@ -32,12 +32,19 @@ ONLY_SEPARATE: dict[str, File] = {
     "nodes[].ports": {"nodes": [{"ports": ["8080:30080"]}, {}, {}]},
     "topology.shape": {"topology": {"shape": "line"}},
 }
-# Components keep these only in memory, so the tests of their effects also hold for a restart.
-NEVER_STORED = {
-    *("etcd.user", "etcd.password", "etcd.cacert", "etcd.cert", "etcd.key", "kubernetes", "open"),
-    *("externalDNS", "images.source", "images.hostPaths", "links[].ends", "routers[].name"),
-    *("network.bmp", "network.networkPolicies", "topology.file", "topology.text"),
-    *(f"network.{path}" for path in protocol_fields.DESCRIPTIONS),
+# These need a server, a file or a capture, and are edited by tests of their own.
+EDITED_ELSEWHERE = {
+    # tests/e2e/cluster/test_edited_fields.py
+    *("externalDNS", "network.bmp", "images.source", "images.hostPaths"),
+    *("links[].ends", "routers[].name", "topology.file", "topology.text"),
+    # tests/e2e/networks/test_edited_gossip_fields.py
+    *(f"network.{path}" for path in gossip_edits.FIELDS),
+    # tests/e2e/etcd/test_real_etcd_auth.py
+    *("etcd.user", "etcd.password", "etcd.cacert", "etcd.cert", "etcd.key"),
+    # tests/e2e/cluster/test_other_users.py
+    "open",
+    # tests/e2e/cli/test_kubernetes_directory.py
+    "kubernetes",
 }
 
 
@@ -51,7 +58,7 @@ def test_a_field_is_refused(launch: str, path: str) -> None:
 
 def test_every_field_of_the_schema_has_an_edit() -> None:
     paths = {path for network in NETWORKS for path in schema_fields(network)}
-    paths -= {*NAMES, *REFUSED, *ONLY_SEPARATE, *NEVER_STORED}
+    paths -= {*NAMES, *REFUSED, *ONLY_SEPARATE, *EDITED_ELSEWHERE}
     # Other fields need these, so they are edited together with them.
     paths -= {"links[].delay", "zones.count"}
     missing = [
