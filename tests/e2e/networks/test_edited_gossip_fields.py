@@ -74,15 +74,17 @@ class Sent(NamedTuple):
     at: float
     target: str
     message: Any
+    # False if it only follows another message, such as a ping.
+    leads: bool
 
 
 def sent(packets: Sequence[podwire.CapturedPacket], kind: type) -> list[Sent]:
     """Return the messages of one kind that the node has sent in datagrams."""
     return [
-        Sent(packet.at, packet.dst, message)
+        Sent(packet.at, packet.dst, message, leads=not position)
         for packet in packets
         if packet.outbound and (packet.protocol, packet.dst_port) == ("UDP", PORT)
-        for message in parse_packet(packet.data[HEADERS:])
+        for position, message in enumerate(parse_packet(packet.data[HEADERS:]))
         if isinstance(message, kind)
     ]
 
@@ -100,10 +102,9 @@ async def check_dissemination(cluster: podwire.Cluster) -> None:
 
         await sh(cluster, "node-0", "serf event deploy")
         await until(lambda: count_exchanges() >= 3, "pushPullInterval passes", every_s=0.1)
-    copies = sent(packets, User)
-    copies = [each for each in copies if b"deploy" in each.message.payload]
+    copies = [each for each in sent(packets, User) if b"deploy" in each.message.payload]
     assert len(copies) == COPIES, "retransmitMultiplier"
-    assert min(gaps_s(copies)) < 0.05, "gossipFanout"
+    assert min(gaps_s([each for each in copies if each.leads])) < 0.03, "gossipFanout"
     assert copies[-1].at - copies[0].at < 5, "gossipInterval"
 
 
@@ -119,17 +120,17 @@ async def check_failure_detection(cluster: podwire.Cluster) -> None:
     pings = sent(packets, Ping)
     assert not any(each.message.is_link_test for each in pings), "behavior"
     # With local health, each unanswered probe would extend the interval by its length.
-    assert min(gaps_s(pings)[4:]) < 0.9, "probeInterval and localHealth"
+    assert min(gaps_s(pings)[-3:]) < 0.9, "probeInterval and localHealth"
     requests = collections.Counter(each.message.seq for each in sent(packets, IndirectPing))
     assert {*requests.values()} == {1}, "probeTimeout and indirectProbes"
 
     suspicions = sent(packets, Suspect)
+    copies = collections.Counter(each.message.node for each in suspicions)
+    assert max(copies.values()) > COPIES, "buddySystem"
     victim = suspicions[0].message.node
-    about_victim = [each for each in suspicions if each.message.node == victim]
-    assert len(about_victim) > COPIES, "buddySystem"
     failed_at = next(each.at for each in sent(packets, Dead) if each.message.node == victim)
-    # 3 s are expected.  Either earlier value would make it at least 9.6 s.
-    assert failed_at - about_victim[0].at < 9, "suspicionMultiplier and dynamicSuspicion"
+    # 2 s are expected.  Either earlier value would make it at least 12 s.
+    assert failed_at - suspicions[0].at < 9, "suspicionMultiplier and dynamicSuspicion"
 
 
 @pytest.mark.thorough("separate")

@@ -19,10 +19,11 @@ SLOW_PROTOCOL: Final[dict[str, Any]] = {
 }
 FAST_PROTOCOL: Final[dict[str, Any]] = {
     "behavior": "memberlist",
-    "probeInterval": "300ms",
+    "probeInterval": "500ms",
     "probeTimeout": "100ms",
     "indirectProbes": 1,
-    "suspicionMultiplier": 10,
+    # With more, a suspicion among four nodes expects no confirmations, and is never dynamic.
+    "suspicionMultiplier": 4,
     "gossipInterval": "100ms",
     "gossipFanout": 2,
     "retransmitMultiplier": 6,
