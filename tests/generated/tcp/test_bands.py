@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.thorough("impair-1", "impair-2", "tc-1", "tc-2")
+@pytest.mark.thorough("impair-1", "impair-2", "tc-*")
 @pytest.mark.parametrize(("tool", "seed"), [(tool, seed) for tool in TOOLS for seed in range(3)])
 def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
     compare = comparison.compare if seed else comparison.compare_quickly
