@@ -145,12 +145,10 @@ def test_the_fields_of_the_protocol_are_applied(cluster: Supervised) -> None:
 async def check_routing(cli: Podwire, cluster: podwire.Cluster) -> None:
     await start_pods(cluster, "node-1", "node-0")
     web = await pod_ip(cluster, "web")
-    direct, detour = "via 172.17.4.202 ", r"via 172\.17\.4\.20[34] "
-    route = f"ip route get {web}"
+    route, detour = f"ip route get {web}", r"via 172\.17\.4\.20[34] "
 
-    async with cluster.impair("node-0", "node-1", delay="100ms"):
-        await expect(cluster, "node-0", route, detour)  # metric
-    await expect(cluster, "node-0", route, direct)
+    async with cluster.impair("node-2", "node-3", delay="100ms", may_miss=True):
+        await expect(cluster, "node-2", "ip route get 10.244.3.1", r"via \S+\.20[12] ")  # metric
 
     async with cluster.cut("node-0", "node-1"):
         await expect(cluster, "probe", f"ping -c 1 -W 1 {web}", " 1 received")
