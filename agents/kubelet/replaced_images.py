@@ -45,11 +45,11 @@ def variables_of(container: Container) -> dict[str, str]:
 
 
 def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[tuple[str, str, bool]]:
-    """Return the fields of a ``Mount`` for each volume, which this puts on the host's disk."""
+    """Return the fields of a ``Mount`` for the root and each volume, and put these on disk."""
     # Most nodes never need it, and a browser lacks the modules that it imports.
     from podwire.agents.kubelet.volume_directories import directory_of
 
-    root, found = node.config.state_dir, []
+    root, found = node.config.state_dir, [("/", "", container.spec.read_only_root)]
     for number, (path, volume, sub_path, is_read_only) in enumerate(container.files.mounts()):
         if path == ACCOUNT:
             continue  # every outside program gets these files

@@ -162,7 +162,7 @@ class PodWorker:
             self.end_backoff(name)
 
     def mounts_of(self, container: Container) -> list[tuple[str, str, bool]]:
-        """Return the volumes that a container's program sees on the host."""
+        """Return the mounts that a container's program sees on the host."""
         return mounts_of(container, self.pod.uid, self._node) if container.rule else []
 
     def update(self, pod: PodSpec) -> None:

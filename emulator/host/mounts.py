@@ -1,17 +1,26 @@
-"""The volumes of a container whose program runs on the host."""
+"""The mounts of a container whose program runs on the host.
+
+The host's files stand for those of the image.  The program's changes go to a writable layer, which
+ends with the container.  Only the test's temporary files stay the host's.
+"""
 
 from __future__ import annotations
 
 import os
+import stat
 import sys
 import tempfile
-from pathlib import PurePath
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
+
+ROOT: Final = "/"
+# The source of a mount whose changes go to the writable layer.
+LAYER: Final = ""
+KERNEL_DIRECTORIES: Final = ("/dev", "/proc", "/sys")
 
 
 class Mount(NamedTuple):
@@ -20,26 +29,70 @@ class Mount(NamedTuple):
     path: str
     source: str
     is_read_only: bool
+    # Whether the host's files at ``path`` must stay visible.
+    shows_host: bool = False
+
+    @property
+    def is_of_host(self) -> bool:
+        """Whether the program shares these files with the test."""
+        return self.path == self.source
 
 
-def mounts_on_host(reported: Iterable[Sequence[Any]]) -> list[Mount]:
-    """Return the mounts that a program gets, parents first.
+def is_within(path: str, directory: str) -> bool:
+    """Return whether a normalized path is a directory, or below it."""
+    return directory in (path, ROOT) or path.startswith(f"{directory}/")
 
-    The program's code and its temporary files are the host's, so a volume must not hide them.
-    Manifests mount an emptyDir at /tmp whenever the root is read-only.
+
+def mount_of(mounts: Sequence[Mount], path: str) -> Mount:
+    """Return the innermost of the mounts of ``mounts_on_host`` that has a path."""
+    return next(each for each in reversed(mounts) if is_within(path, each.path))
+
+
+def temporary_directories() -> list[str]:
+    """Return the host's directories for temporary files."""
+    names = ("/tmp", tempfile.gettempdir())
+    return sorted({*names, *map(os.path.realpath, names)})
+
+
+def is_private(path: str) -> bool:
+    """Return whether an entry of a temporary directory looks as tempfile and pytest create it."""
+    try:
+        status = os.lstat(path)
+    except OSError:
+        return False
+    is_plain = stat.S_ISDIR(status.st_mode) or stat.S_ISREG(status.st_mode)
+    return is_plain and status.st_uid == os.getuid() and not status.st_mode & 0o077
+
+
+def needed_directories() -> list[str]:
+    """Return the directories with the program's code."""
+    return [os.getcwd(), sys.prefix]
+
+
+def mounts_on_host(reported: Iterable[Sequence[Any]], shared: Sequence[str]) -> list[Mount]:
+    """Return the mounts that a program gets, parents first; none unless it replaces an image.
+
+    ``shared`` are directories in which the test and the program exchange files.
     """
-    needed = [PurePath(each) for each in (os.getcwd(), sys.prefix, tempfile.gettempdir(), "/tmp")]
-    return [
-        mount
-        for mount in sorted(Mount(*fields) for fields in reported)
-        if not any(each.is_relative_to(mount.path) for each in needed)
-    ]
+    temporary, working = temporary_directories(), os.getcwd()
+    needed = [*needed_directories(), *temporary]
+    mounts = {
+        path: Mount(path, source, is_read_only, any(is_within(each, path) for each in needed))
+        for path, source, is_read_only in reported
+    }
+    if not mounts:
+        return []
+    mounts |= {each: Mount(each, each, False) for each in shared}
+    # The working directory is the image's, wherever the test has created it.
+    if working not in temporary and any(is_within(working, each) for each in (*temporary, *shared)):
+        mounts[working] = mounts[ROOT]._replace(path=working)
+    return sorted(mounts.values())
 
 
 def check_local(mounts: Iterable[Mount]) -> None:
     """Raise UsageError if the volumes are on a node in a container or on another machine."""
     for mount in mounts:
-        if not os.path.lexists(mount.source):
+        if not (mount.shows_host or mount.is_of_host or os.path.lexists(mount.source)):
             raise UsageError(
                 f"the volume at {mount.path} is not on this host's disk: a program that replaces "
                 "an image with volumes needs a node on this host"

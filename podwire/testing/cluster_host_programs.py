@@ -29,6 +29,7 @@ from podwire.testing.cluster_objects import TIMEOUT_S
 from podwire.testing.cluster_programs import DEFAULT_NAMESPACE, ClusterPrograms
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
+from podwire.testing.observer import shared_directories
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.calls import bind_call
 from podwire.testing.serving.followed_containers import FollowedContainers
@@ -294,6 +295,7 @@ class ClusterHostPrograms(ClusterPrograms):
                 container=container,
                 rule=block.rule.name,
                 programs=allowed,
+                shared=shared_directories(),
             )
             place = namespace, name, pod["spec"]["nodeName"], container
             network = self._machines.network(self._api.client, *place)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -24,9 +25,19 @@ class Observer(Protocol):
     def remedy_for(self, loop: asyncio.AbstractEventLoop) -> str | None:
         """Return how the current test can run on the event loop of a fixture."""
 
+    def base_directory(self) -> str | None:
+        """Return the value of pytest's ``--basetemp``."""
+
 
 def current_observer() -> Observer | None:
     """Return None outside pytest.  The plugin cannot register: it imports nothing until needed."""
     state = sys.modules.get("podwire.testing.plugin.state")
     observer: Observer | None = None if state is None else state.cluster_watch()
     return observer
+
+
+def shared_directories() -> list[str]:
+    """Return the test's directories that may lie outside the host's temporary directory."""
+    observer = current_observer()
+    base = None if observer is None else observer.base_directory()
+    return [] if base is None else [os.path.realpath(base)]

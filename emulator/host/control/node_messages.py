@@ -325,7 +325,7 @@ class ContainerEnvironment(TypedDict):
     # The files of its service account by name, and its resolv.conf and hosts file by path.
     account: dict[str, str]
     resolver_files: dict[str, str]
-    # The fields of a ``Mount`` for each volume.
+    # The fields of a ``Mount`` for the root and each volume, if the program replaces an image.
     mounts: list[tuple[str, str, bool]]
 
 

@@ -1,7 +1,7 @@
 """Runs a host program in a real network namespace.
 
 Terminal, directory, files and signals are the caller's; only the network and the host's network
-configuration files differ.  Nothing is left on disk.
+configuration files differ, unless it has ``mounts``.  Nothing is left on disk.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import socket
 import sys
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
-from podwire.emulator.host.linux import calls, overlays
+from podwire.emulator.host.linux import calls, layers, overlays
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -55,6 +55,8 @@ class Joined(NamedTuple):
     # The program may change the network's routes, as root of its user namespace.
     is_administrator: bool = False
     mounts: Sequence[Mount] = ()
+    # The mount namespace of the container's program, for a command that runs beside it.
+    mount_namespace: int | None = None
 
 
 class ProgramEnd(NamedTuple):
@@ -209,17 +211,27 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
             raise OSError(0, why, "the cluster's network") from error
         calls.unshare(others)
     calls.setns(place.network, calls.NEWNET)
-    calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
     socket.sethostname(place.hostname)
-    _replace_files(place.files)
-    overlays.add_mounts(place.mounts)
-    if place.account is not None:
-        overlays.add_directory(SERVICE_ACCOUNT, place.account)
-        overlays.hide(os.path.join(env.get("HOME") or os.path.expanduser("~"), ".kube/config"))
+    if place.mount_namespace is None:
+        _mount_files(place, env)
+    else:
+        working_directory = os.getcwd()
+        calls.setns(place.mount_namespace, calls.NEWNS)
+        os.chdir(working_directory)
     if not is_root and not place.is_administrator:
         # Files and processes look as ever, and no capability is left.
         calls.unshare(calls.NEWUSER)
         calls.map_ids((uid, gid), (0, 0))
+
+
+def _mount_files(place: Joined, env: Mapping[str, str]) -> None:
+    calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
+    with layers.container_root(place.mounts) if place.mounts else contextlib.nullcontext():
+        _replace_files(place.files)
+        if place.account is not None:
+            overlays.add_directory(SERVICE_ACCOUNT, place.account)
+            home = env.get("HOME") or os.path.expanduser("~")
+            overlays.hide(os.path.join(home, ".kube/config"))
 
 
 def _replace_files(files: Mapping[str, bytes]) -> None:

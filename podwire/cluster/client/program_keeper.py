@@ -54,6 +54,8 @@ ASK_TIMEOUT_S: Final = 1.0
 RESTART_PAUSE_S: Final = 1.0
 # How long a terminated keeper waits for its node, which may hang.
 FAREWELL_S: Final = 1.0
+# Where a program that replaces an image can write to the directory of coverage.py's data.
+COVERAGE: Final = "/.podwire-coverage"
 EXIT_KILLED: Final = 128 + signal.SIGKILL
 # Never restarted: not found, not executable, or terminated on purpose.
 FINAL: Final = (NOT_EXECUTABLE, NOT_FOUND, 128 + signal.SIGINT, 128 + signal.SIGTERM)
@@ -253,8 +255,14 @@ class Keeper:
     def _run_program(self, start: Mapping[str, Any], output: Output) -> None:
         near, far = socket.socketpair()
         env = {**self._env, **start["env"]}
+        reported = start["mounts"]
+        if reported and (data_file := env.get("COVERAGE_FILE")):
+            directory, name = os.path.split(os.path.abspath(data_file))
+            os.makedirs(directory, exist_ok=True)
+            reported = [*reported, (COVERAGE, directory, False)]
+            env["COVERAGE_FILE"] = f"{COVERAGE}/{name}"
         place = self._place._replace(
-            account=start["account"], mounts=mounts_on_host(start["mounts"])
+            account=start["account"], mounts=mounts_on_host(reported, self._pod.shared)
         )
 
         def until_allowed() -> None:
@@ -288,8 +296,9 @@ class Keeper:
                     failure += more
             if not failure:
                 self._connection.send(started=True)
+                beside = place._replace(mount_namespace=mounts)
                 self._until_exit(
-                    child, ProbeCommands(self._connection, place, env, self._pod.programs)
+                    child, ProbeCommands(self._connection, beside, env, self._pod.programs)
                 )
         finally:
             self._child = 0

@@ -31,6 +31,8 @@ class Pod(NamedTuple):
     rule: str = ""
     # The host's programs that the container's probes and hooks may run.
     programs: Sequence[str] = ()
+    # The directories in which the container changes the host's files.
+    shared: Sequence[str] = ()
 
 
 def program_pod(name: str, namespace: str, labels: Mapping[str, str], node: str) -> Object:

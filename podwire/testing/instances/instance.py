@@ -137,9 +137,10 @@ class Instance:
     account: dict[str, str] = field(default_factory=dict, repr=False)
     # The text of its /etc/resolv.conf and /etc/hosts at its start, by path.
     resolver_files: dict[str, str] = field(default_factory=dict, repr=False)
-    # The volumes of its container, parents first.
+    # The mounts of its container, parents first; none unless it replaces an image.
     mounts: list[Mount] = field(default_factory=list, repr=False)
-    # A temporary file for each of the container's files that it has used, by path.
+    # A temporary file for each of the container's files that it has used, by path, and the
+    # temporary directory of its writable layer as "/".
     file_copies: dict[str, Any] = field(default_factory=dict, repr=False)
     # Its private subclass of each library class that stores a global setting.
     subclasses: dict[type, type] = field(default_factory=dict, repr=False)

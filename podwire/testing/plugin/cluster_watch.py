@@ -87,6 +87,10 @@ class ClusterWatch:
             return None
         return owner.remedy(None if self._run.test is None else self._run.test.item)
 
+    def base_directory(self) -> str | None:
+        """See ``Observer``."""
+        return self._run.base_directory
+
     def begin_test(self) -> None:
         """Leave what has happened so far out of the next report."""
         self._stopped.clear()

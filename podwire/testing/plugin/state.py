@@ -109,6 +109,12 @@ class RunState:
         """Whether ``--podwire-attach`` names a running cluster for the tests."""
         return self._config.getoption("--podwire-attach") is not None
 
+    @property
+    def base_directory(self) -> str | None:
+        """The parent of all ``tmp_path`` directories, if ``--basetemp`` has chosen it."""
+        given = self._config.getoption("basetemp", None)
+        return None if given is None else str(self._config.invocation_params.dir / given)
+
     def begin_test(self, item: pytest.Item) -> None:
         """Make a test the current one, and begin the period that its report covers."""
         self.test = state_of(item)

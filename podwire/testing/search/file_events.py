@@ -18,8 +18,8 @@ import threading
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from podwire.emulator.base.files.descriptors import open_paths
 from podwire.testing.patches.installer import Hook, PatchSet
+from podwire.testing.serving.audit import CHANGES, absolute, changed_paths
 from podwire.testing.serving.callers import calling_module
 
 if TYPE_CHECKING:
@@ -40,23 +40,8 @@ Access = tuple[str, Use]
 
 SQLITE_SUFFIXES: Final = ("", "-journal", "-wal", "-shm")
 DBM_SUFFIXES: Final = ("", ".db", ".dir", ".pag")
-# For each event: the position of the path that it changes, and that of its ``dir_fd``.
-_CHANGES: Final[dict[str, tuple[int, int | None]]] = {
-    "os.chflags": (0, None),
-    "os.chmod": (0, 2),
-    "os.chown": (0, 3),
-    "os.link": (1, 3),
-    "os.mkdir": (0, 2),
-    "os.remove": (0, 1),
-    "os.removexattr": (0, None),
-    "os.rmdir": (0, 1),
-    "os.setxattr": (0, None),
-    "os.symlink": (1, 2),
-    "os.truncate": (0, None),
-    "os.utime": (0, 3),
-}
 _EVENTS: Final = frozenset(
-    {*_CHANGES, "open", "os.rename", "os.listdir", "os.scandir", "sqlite3.connect"}
+    {*CHANGES, "open", "os.rename", "os.listdir", "os.scandir", "sqlite3.connect"}
 )
 # These write only caches of compiled code.
 _IMPORT_SYSTEM: Final = ("importlib._bootstrap", "_frozen_importlib", "_pytest.assertion")
@@ -67,26 +52,17 @@ def accesses_of(event: str, arguments: tuple[Any, ...]) -> list[Access]:
     """Return the absolute paths that an audit event is about, and how it uses them."""
     if event == "open":
         path, _mode, flags = arguments
-        return [] if isinstance(path, int) else [(_absolute(path), _use_of_open(flags))]
+        return [] if isinstance(path, int) else [(absolute(path), _use_of_open(flags))]
     if event in ("os.listdir", "os.scandir"):
-        return [(_absolute(arguments[0] or "."), Use.LISTS)]
+        return [(absolute(arguments[0] or "."), Use.LISTS)]
     if event == "sqlite3.connect":
         return _of_database(os.fsdecode(arguments[0]))
     if event == "os.rename":
-        source, target, source_directory, target_directory = arguments
-        return _of_rename(_absolute(source, source_directory), _absolute(target, target_directory))
-    path_at, directory_at = _CHANGES[event]
-    path = _absolute(arguments[path_at], -1 if directory_at is None else arguments[directory_at])
+        return _of_rename(*changed_paths(event, arguments))
+    (path,) = changed_paths(event, arguments)
     if event == "os.mkdir" and os.path.lexists(path):
         return [(path, Use.READS)]
     return [(path, Use.UPDATES)]
-
-
-def _absolute(path: Any, directory: int = -1) -> str:
-    if isinstance(path, int):
-        return open_paths()[path]
-    start = open_paths()[directory] if directory >= 0 else ""
-    return os.path.abspath(os.path.join(start, os.fsdecode(path)))
 
 
 def _use_of_open(flags: int) -> Use:
@@ -162,16 +138,16 @@ class FileEvents:
 
     def _stat(self, original: Hook, /, path: Any, *args: Any, **options: Any) -> Any:
         if not isinstance(path, int) and options.get("dir_fd") is None:
-            self._report(lambda: [(_absolute(path), Use.READS)])
+            self._report(lambda: [(absolute(path), Use.READS)])
         return original(path, *args, **options)
 
     def _mkfifo(self, original: Hook, /, path: Any, *args: Any, **options: Any) -> Any:
-        self._report(lambda: [(_absolute(path, options.get("dir_fd") or -1), Use.UPDATES)])
+        self._report(lambda: [(absolute(path, options.get("dir_fd") or -1), Use.UPDATES)])
         return original(path, *args, **options)
 
     def _open_dbm(self, original: Hook, path: Any, flags: str = "r", /, *args: Any) -> Any:
         use = Use.READS if str(flags).startswith("r") else Use.UPDATES
-        self._report(lambda: [(_absolute(path) + suffix, use) for suffix in DBM_SUFFIXES])
+        self._report(lambda: [(absolute(path) + suffix, use) for suffix in DBM_SUFFIXES])
         return original(path, flags, *args)
 
 

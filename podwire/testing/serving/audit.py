@@ -1,4 +1,4 @@
-"""The one audit hook of served code.
+"""The one audit hook of served code, and the paths in the arguments of its events.
 
 Python cannot remove an audit hook, and calls each for frequent events such as ``id()``.  All later
 tests pay for that, so the listeners share one hook, which does a single lookup.
@@ -6,12 +6,30 @@ tests pay for that, so the listeners share one hook, which does a single lookup.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from podwire.emulator.base.files.descriptors import open_path
+
 Listener = Callable[[str, tuple[Any, ...]], None]
 
+# For each event: the position of the path that it changes, and that of its ``dir_fd``.
+CHANGES: Final[dict[str, tuple[int, int | None]]] = {
+    "os.chflags": (0, None),
+    "os.chmod": (0, 2),
+    "os.chown": (0, 3),
+    "os.link": (1, 3),
+    "os.mkdir": (0, 2),
+    "os.remove": (0, 1),
+    "os.removexattr": (0, None),
+    "os.rmdir": (0, 1),
+    "os.setxattr": (0, None),
+    "os.symlink": (1, 2),
+    "os.truncate": (0, None),
+    "os.utime": (0, 3),
+}
 _LISTENERS: Final[dict[str, tuple[Listener, ...]]] = {}
 
 
@@ -21,6 +39,20 @@ def listen(events: Iterable[str], listener: Listener) -> None:
         sys.addaudithook(_dispatch)
     for event in events:
         _LISTENERS[event] = (*_LISTENERS.get(event, ()), listener)
+
+
+def absolute(path: Any, directory: int = -1) -> str:
+    """Return the path that a call means by a descriptor, or by a path and its ``dir_fd``."""
+    if isinstance(path, int):
+        return open_path(path)
+    start = open_path(directory) if directory >= 0 else ""
+    return os.path.abspath(os.path.join(start, os.fsdecode(path)))
+
+
+def changed_paths(event: str, args: tuple[Any, ...]) -> list[str]:
+    """Return the absolute paths that ``os.rename`` or an event of ``CHANGES`` changes."""
+    places = ((0, 2), (1, 3)) if event == "os.rename" else (CHANGES[event],)
+    return [absolute(args[path], -1 if start is None else args[start]) for path, start in places]
 
 
 def _dispatch(

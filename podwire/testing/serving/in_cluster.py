@@ -14,23 +14,24 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.files.descriptors import DESCRIPTORS
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
-from podwire.testing.instances.instance import State, in_pods
+from podwire.testing.instances.instance import State, in_pods, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
+from podwire.testing.serving.audit import absolute
 from podwire.testing.serving.default_resolvers import (
     RESOLV_CONF,
     discarding_pods_resolvers,
     note_reader,
 )
-from podwire.testing.serving.volumes import in_volume
+from podwire.testing.serving.volumes import CHANGING_FLAGS, redirected
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
 
 
-def _on_host(instance: Instance, path: Any) -> Any:
+def _on_host(instance: Instance, path: Any, *, is_change: bool = False) -> Any:
     """Return the path of the host's file that served code means by ``path``."""
     if not isinstance(path, str | bytes | PurePath) or instance.state is State.DEAD:
-        return path
+        return redirected(instance, path, is_change=is_change)
     normal = os.path.normpath(os.fsdecode(path))
     if normal == ACCOUNT:
         return DESCRIPTORS  # clients only check that it is a directory
@@ -42,7 +43,7 @@ def _on_host(instance: Instance, path: Any) -> Any:
         instance.account.get(name) if directory == ACCOUNT else instance.resolver_files.get(normal)
     )
     if text is None:
-        return in_volume(instance, normal) or path
+        return redirected(instance, path, is_change=is_change)
     if normal == RESOLV_CONF:
         note_reader(instance)
     return _path_of_copy(instance, normal, text)
@@ -51,7 +52,7 @@ def _on_host(instance: Instance, path: Any) -> Any:
 def _path_of_copy(instance: Instance, path: str, text: str) -> str:
     """Return the path of the instance's copy of a file; the first call creates that copy."""
     if path not in instance.file_copies:
-        file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        file = outside_pods().run(tempfile.TemporaryFile, buffering=0)
         instance.sockets[file] = file.close
         file.write(text.encode())
         instance.file_copies.setdefault(path, file)  # other threads see it only when it is complete
@@ -62,12 +63,23 @@ def _path_of_copy(instance: Instance, path: str, text: str) -> str:
 def _open(
     instance: Instance, original: Hook, /, path: Any, flags: int, *args: Any, **options: Any
 ) -> Any:
-    if (on_host := _on_host(instance, path)) is not path:
+    if instance.mounts and options.get("dir_fd") is not None:
+        path = absolute(path, options["dir_fd"])
+    if (on_host := _on_host(instance, path, is_change=bool(flags & CHANGING_FLAGS))) is not path:
         flags &= ~os.O_NOFOLLOW  # the path of a descriptor is a link, unlike the pod's file
     return original(on_host, flags, *args, **options)
 
 
+def _open_file(
+    instance: Instance, original: Hook, /, file: Any, mode: Any = "r", *args: Any, **options: Any
+) -> Any:
+    is_change = isinstance(mode, str) and not {*mode}.isdisjoint("wax+")
+    return original(_on_host(instance, file, is_change=is_change), mode, *args, **options)
+
+
 def _stat(instance: Instance, original: Hook, /, path: Any, **options: Any) -> Any:
+    if instance.mounts and options.get("dir_fd") is not None:
+        path = absolute(path, options["dir_fd"])
     if (on_host := _on_host(instance, path)) is not path:
         options.pop("follow_symlinks", None)
     return original(on_host, **options)
@@ -87,7 +99,7 @@ def _own_default(instance: Instance, original: Hook, cls: type, *args: Any) -> A
 
 IN_CLUSTER: Final = PatchSet(
     {
-        "io: open": in_pods(_with_paths),
+        "io: open": in_pods(_open_file),
         "os: open": in_pods(_open),
         "os: stat lstat": in_pods(_stat),
         "os: access": in_pods(_with_paths),

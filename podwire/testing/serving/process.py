@@ -18,7 +18,7 @@ from podwire.testing.instances import freezer
 from podwire.testing.instances.holdings import LOOP_HOLDINGS, THREAD_HOLDINGS
 from podwire.testing.instances.instance import CURRENT, State, outside_pods, rejection
 from podwire.testing.instances.verdict import Run
-from podwire.testing.serving import crash, exit_handlers, files, signals, stragglers
+from podwire.testing.serving import crash, exit_handlers, files, signals, stragglers, volumes
 from podwire.testing.serving.blocked_loop import LoopCall
 from podwire.testing.serving.failures import MAIN_TASK
 from podwire.testing.serving.modules import separation
@@ -328,6 +328,7 @@ class Process:
         else:
             await unwind(self.instance)
             await stragglers.stop_after_exit(self.instance)
+        volumes.remove_layer(self.instance)
         if not self.instance.threads:
             THREAD_HOLDINGS.forget(self.instance)
         LOOP_HOLDINGS.forget(self.instance)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.host.mounts import check_local, mounts_on_host
+from podwire.emulator.host.mounts import check_local
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.testing.instances.freezer import can_hold
@@ -22,6 +22,7 @@ from podwire.testing.instances.ownership import OlderObjects
 from podwire.testing.known_exits import EXIT_KILLED
 from podwire.testing.serving import signals
 from podwire.testing.serving.failures import explain_failed_start
+from podwire.testing.serving.file_guard import guard_files
 from podwire.testing.serving.images.pods import (
     keeps_running,
     not_listening,
@@ -37,7 +38,7 @@ from podwire.testing.serving.network.tcp_transport import (
 from podwire.testing.serving.network.unhooked import explain_unhooked_accept
 from podwire.testing.serving.process import Process
 from podwire.testing.serving.supervision import ProgramRecord
-from podwire.testing.serving.volumes import guard_volumes
+from podwire.testing.serving.volumes import mounts_for
 
 if TYPE_CHECKING:
     import ssl
@@ -375,9 +376,9 @@ class Replica:
         self._hostname = environment["hostname"]
         instance.variables, instance.account = environment["variables"], environment["account"]
         instance.resolver_files = environment["resolver_files"]
-        instance.mounts = mounts_on_host(environment["mounts"])
+        instance.mounts = mounts_for(environment["mounts"])
         if instance.mounts:
-            guard_volumes()
+            guard_files()
         try:
             check_local(instance.mounts)
         except UsageError as error:

@@ -1,74 +1,176 @@
-"""Shows served code the volumes of its container, which the node keeps on the host's disk.
+"""Finds the host's file for a path of served code: in a volume, in the writable layer, or as it is.
 
-``in_cluster`` redirects the functions that open or examine a file.  The other functions of ``os``
-have no wrapper and would change the host's own directories, so an audit hook rejects them.
+``in_cluster`` and ``files.databases`` redirect the functions that open or examine a file, and
+``file_guard`` checks all others.  The host's files stand for the image, so a file is copied to the
+layer before its first change.
 """
 
 from __future__ import annotations
 
-import functools
 import os
+import shutil
+import sys
+import tempfile
 from pathlib import PurePath
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base import linux
-from podwire.testing.instances.instance import CURRENT
-from podwire.testing.serving import audit
-from podwire.testing.serving.network.errors import rejected
+from podwire.emulator.host.mounts import (
+    KERNEL_DIRECTORIES,
+    LAYER,
+    ROOT,
+    Mount,
+    is_private,
+    is_within,
+    mount_of,
+    mounts_on_host,
+    temporary_directories,
+)
+from podwire.testing.instances.imports import is_in_shared_import
+from podwire.testing.instances.instance import State, outside_pods
+from podwire.testing.observer import shared_directories
+from podwire.testing.serving.callers import served_frames
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
     from podwire.testing.instances.instance import Instance
 
-_UNSUPPORTED: Final = (
-    *("os.listdir", "os.scandir", "os.mkdir", "os.rmdir", "os.chdir"),
-    *("os.rename", "os.remove", "os.link", "os.symlink", "os.truncate"),
-    *("os.chmod", "os.chown", "os.utime"),
+CHANGING_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
+# The beginnings of the names of packages that work for the test, whichever code they interrupt.
+_TOOLS: Final = (
+    *("importlib", "_frozen_importlib", "_pytest", "coverage", "hypothesis"),
+    *("pdb", "ipdb", "pudb", "IPython", "debugpy", "pydev", "_pydev"),
 )
+# Where ``tempfile`` looks after TMPDIR.
+_TEMPORARY: Final = ("/tmp", "/var/tmp")
 
 
-def in_volume(instance: Instance, path: Any) -> str | None:
-    """Return the host's path for a path in a volume, or None for any other argument."""
-    if not instance.mounts or not isinstance(path, str | bytes | PurePath):
+def mounts_for(reported: Iterable[Sequence[Any]]) -> list[Mount]:
+    """Return the mounts of an instance, parents first."""
+    if not (mounts := mounts_on_host(reported, shared_directories())):
+        return []
+    # A redirected call passes through further hooks, with the path of the volume's source.
+    of_host = {"/proc", "/sys", *(each.source for each in mounts if each.source != LAYER)}
+    added = [Mount("/dev", LAYER, False, True), *(Mount(each, each, False) for each in of_host)]
+    return sorted({each.path: each for each in (*added, *mounts)}.values())
+
+
+class File(NamedTuple):
+    """An absolute path in a container.  Call its methods outside pods, where no hook applies."""
+
+    instance: Instance
+    path: str
+    mount: Mount
+
+    @property
+    def own(self) -> str:
+        """Its place in the volume or in the layer; "" while the container has no layer."""
+        if self.mount.source != LAYER:
+            return self.mount.source + self.path.removeprefix(self.mount.path)
+        layer = self.instance.file_copies.get(ROOT)
+        return "" if layer is None else f"{layer.name}{self.path}"
+
+    def visible(self) -> str:
+        """Return the host's file that the container sees."""
+        own = self.own
+        if self.mount.shows_host and (not os.path.lexists(own) or os.path.isdir(self.path)):
+            return self.path
+        return own
+
+    def check_writable(self) -> None:
+        """Raise EROFS if its mount is read-only."""
+        if self.mount.is_read_only:
+            raise linux.error(linux.EROFS, path=self.path)
+
+    def prepare(self) -> str:
+        """Return the place at which it can be created or changed; raises OSError."""
+        self.check_writable()
+        if not self.mount.shows_host:
+            return self.own
+        if not os.path.isdir(self._replace(path=os.path.dirname(self.path)).visible()):
+            raise linux.error(linux.ENOENT, path=self.path)
+        if not self.own:
+            self._create_layer()
+        os.makedirs(os.path.dirname(self.own), exist_ok=True)
+        if os.path.isfile(self.path) and not os.path.lexists(self.own):
+            shutil.copy2(self.path, self.own)
+        return self.own
+
+    def _create_layer(self) -> None:
+        if self.instance.state is State.DEAD:  # nothing would remove it
+            raise linux.error(linux.EROFS, path=self.path)
+        layer = tempfile.TemporaryDirectory(prefix="podwire-layer-", ignore_cleanup_errors=True)
+        if self.instance.file_copies.setdefault(ROOT, layer) is not layer:  # by another thread
+            layer.cleanup()
+
+    def stays_on_host(self) -> bool:
+        """Return whether the current call may change the host's file; raises EROFS."""
+        path = self.path
+        if not self.mount.shows_host:
+            return False
+        is_special = os.path.exists(path) and not (os.path.isfile(path) or os.path.isdir(path))
+        is_kernels = any(is_within(path, each) for each in KERNEL_DIRECTORIES)
+        if is_special or (is_kernels and os.path.lexists(path)):
+            return True
+        callers = _calling_packages()
+        for directory in temporary_directories():
+            if not (is_within(path, directory) and is_within(directory, self.mount.path)):
+                continue
+            top = path.removeprefix(directory).lstrip("/").partition("/")[0]
+            if top and is_private(os.path.join(directory, top)):
+                return True
+            # Its random name is not shared, and only on the host can it be removed.
+            if "tempfile" in callers and directory in (path, os.path.dirname(path)):
+                self._check_temporary_directory()
+                return True
+        return any(each.startswith(_TOOLS) for each in callers) or is_in_shared_import()
+
+    def _check_temporary_directory(self) -> None:
+        candidates = (os.path.abspath(self.instance.variables.get("TMPDIR", "/tmp")), *_TEMPORARY)
+        if all(mount_of(self.instance.mounts, each).is_read_only for each in candidates):
+            raise linux.error(linux.EROFS, path=self.path)
+
+
+def _calling_packages() -> list[str]:
+    """Return the callers' packages, up to the first that is not in the standard library."""
+    packages = []
+    for frame in served_frames():
+        packages.append(str(frame.f_globals.get("__name__")).partition(".")[0])
+        if packages[-1] not in sys.stdlib_module_names:
+            break
+    return packages
+
+
+def find(instance: Instance, path: Any) -> File | None:
+    """Return None for a path that the container shares with the host, and any other argument."""
+    if not instance.mounts or not isinstance(path, str | bytes | PurePath) or not os.fspath(path):
         return None
-    normal = os.path.normpath(os.fsdecode(path))
-    for mount in reversed(instance.mounts):
-        if _is_within(normal, mount.path):
-            return mount.source + normal.removeprefix(mount.path)
-    return None
+    absolute = os.path.abspath(os.fsdecode(path))
+    mount = mount_of(instance.mounts, absolute)
+    return None if mount.is_of_host else File(instance, absolute, mount)
 
 
-def _is_within(path: str, directory: str) -> bool:
-    return path == directory or path.startswith(f"{directory}/")
+def redirected(instance: Instance, path: Any, *, is_change: bool = False) -> Any:
+    """Return the argument with which a call reaches the container's file; raises OSError."""
+    if (file := find(instance, path)) is None:
+        return path
+    if file.mount.shows_host and not (is_change or file.own):
+        return path
+    on_host = outside_pods().run(_for_change if is_change else File.visible, file)
+    return path if on_host == file.path else on_host
 
 
-@functools.cache
-def guard_volumes() -> None:
-    """Check the file operations of served code from now on."""
-    audit.listen(_UNSUPPORTED, _reject)
-    audit.listen(["open"], _check_writable)
+def _for_change(file: File) -> str:
+    if file.stays_on_host():
+        return file.path
+    if os.path.isdir(visible := file.visible()):  # the call fails, or creates an unnamed file
+        file.check_writable()
+        return visible
+    return file.prepare()
 
 
-def _reject(event: str, args: tuple[Any, ...]) -> None:
-    if (instance := CURRENT.get()) is None:
-        return
-    for path in args:
-        if (on_host := in_volume(instance, path)) is None:
-            continue
-        # These results need no wrapper, and makedirs(exist_ok=True) or missing_ok rely on them.
-        if event == "os.mkdir" and os.path.lexists(on_host):
-            raise linux.error(linux.EEXIST, path=os.fsdecode(path))
-        if event in ("os.remove", "os.listdir", "os.scandir") and not os.path.lexists(on_host):
-            raise linux.error(linux.ENOENT, path=os.fsdecode(path))
-        what = f"{event}() on {os.fsdecode(path)}, which is in a volume"
-        raise rejected(instance, what, "only open, read and write its files")
-
-
-def _check_writable(_event: str, args: tuple[Any, ...]) -> None:
-    path, _, flags = args
-    instance = CURRENT.get()
-    if instance is None or not isinstance(path, str) or not flags & (os.O_WRONLY | os.O_RDWR):
-        return
-    mounts = [mount for mount in instance.mounts if _is_within(path, mount.source)]
-    if mounts and all(mount.is_read_only for mount in mounts):
-        shown = mounts[0].path + path.removeprefix(mounts[0].source)
-        raise linux.error(linux.EROFS, path=shown)
+def remove_layer(instance: Instance) -> None:
+    """Delete what a dead instance has written outside its volumes."""
+    if (layer := instance.file_copies.pop(ROOT, None)) is not None:
+        outside_pods().run(layer.cleanup)

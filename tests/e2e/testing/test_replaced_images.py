@@ -41,6 +41,25 @@ signal.signal(signal.SIGTERM, stop)
 note(sys.argv[1])
 http.server.HTTPServer(("", 8000), Handler).serve_forever()
 """
+# Appends to each file, and serves what the files then contain.
+WRITER = """
+import errno, http.server, json, os, sys
+def append(path):
+    try:
+        os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
+        with open(path, "a") as file:
+            file.write("x")
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return open(path).read()
+seen = [append(path) for path in [*sys.argv[1:], os.environ["COVERAGE_FILE"]]]
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(seen).encode())
+http.server.HTTPServer(("", 8000), Handler).serve_forever()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -96,6 +115,39 @@ async def test_host_programs_follow_a_deployment(cluster: Cluster) -> None:
         on_host = await cluster.exec("deployment/shop", "stat", "--version", check=True)
         assert "coreutils" in on_host.stdout
     assert not os.path.exists("/podwire-data")  # noqa: ASYNC240
+
+
+async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (project / "orders").write_text("image ")
+    private = ["/podwire-state/a", f"/tmp/podwire-test-{os.getpid()}"]
+    argv = [sys.executable, "-c", WRITER, "orders", *private, str(tmp_path / "results")]
+    env = {**os.environ, "COVERAGE_FILE": str(project / "measured")}
+    hardened = server(
+        "writer",
+        volumeMounts=[{"name": "tmp", "mountPath": "/tmp"}],
+        securityContext={"readOnlyRootFilesystem": True},
+    )
+    async with cluster.run(
+        argv, image="writer", allow_programs=["cat"], cwd=project, env=env, **QUIET
+    ):
+        await cluster.apply([deployment("plain", server("writer")), service("plain")])
+        await cluster.wait("deployment/plain")
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x", "x"]
+        async with cluster.crash("deployment/plain"):
+            pass
+        await cluster.wait("deployment/plain")
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "xx", "xx"]
+        seen = await cluster.exec("deployment/plain", "cat", "orders", *private, check=True)
+        assert seen.stdout == "image xxx"
+        manifest = deployment("hardened", hardened, volumes=[{"name": "tmp", "emptyDir": {}}])
+        await cluster.apply([manifest, service("hardened")])
+        await cluster.wait("deployment/hardened")
+        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "xxx", "xxx"]
+    assert (project / "orders").read_text() == "image "
+    assert not any(map(os.path.exists, private))
 
 
 async def test_the_exit_of_a_host_program_ends_its_job(cluster: Cluster) -> None:

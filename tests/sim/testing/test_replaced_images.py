@@ -6,7 +6,9 @@ import asyncio
 import errno
 import os
 import sqlite3
-from contextlib import closing
+import sys
+import tempfile
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -259,6 +261,120 @@ async def test_volumes_follow_their_source_and_reject_what_would_reach_the_host(
         await podwire_cluster.apply(config_map("c", mode="b"))
         await asyncio.sleep(90)  # a kubelet reads the sources of volumes once a minute
         assert await ask(podwire_cluster) == [[errno.EROFS, "b"]]
+
+
+@pytest.mark.parametrize("has_tmp_volume", [False, True])
+async def test_files_outside_volumes_belong_to_one_run_of_a_container(
+    podwire_cluster: podwire.Cluster,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    has_tmp_volume: bool,
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (project / "orders").write_text("image ")
+    monkeypatch.chdir(project)
+    in_tmp = Path("/tmp", f"podwire-test-{os.getpid()}")
+
+    def count() -> list[object]:
+        Path("/var/lib/podwire-shop/a").mkdir(parents=True, exist_ok=True)
+        files = [Path("orders"), Path("/var/lib/podwire-shop/a/b"), in_tmp, tmp_path / "results"]
+        for path in files:
+            with path.open("a") as file:
+                file.write("x")
+        with closing(sqlite3.connect("orders.db")) as database, database:
+            database.execute("CREATE TABLE IF NOT EXISTS orders (id)")
+            rows = database.execute("INSERT INTO orders VALUES (1)").lastrowid
+        with tempfile.TemporaryDirectory() as directory, tempfile.NamedTemporaryFile() as scratch:
+            os.link(scratch.name, Path(directory, "link"))
+        with tempfile.TemporaryFile() as unnamed:
+            os.truncate(unnamed.fileno(), 1)
+        Path("lock").touch(exist_ok=False)
+        Path("lock").unlink(missing_ok=True)
+        return [rows, *(path.read_text() for path in files[:3])]
+
+    mounted = server(volumeMounts=[{"name": "tmp", "mountPath": "/tmp"}] * has_tmp_volume)
+    shop = deployment("shop", mounted, volumes=[{"name": "tmp", "emptyDir": {}}])
+    async with podwire_cluster.serve(answering(count), image="shop"):
+        await podwire_cluster.apply([shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        assert (await ask(podwire_cluster, 2))[1] == [2, "image xx", "xx", "xx"]
+        async with podwire_cluster.crash("deployment/shop"):
+            pass
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == [[1, "image x", "x", "xxx" if has_tmp_volume else "x"]]
+    assert (os.listdir(project), (project / "orders").read_text()) == (["orders"], "image ")
+    assert not any(map(os.path.exists, [in_tmp, "/var/lib/podwire-shop"]))
+    assert (tmp_path / "results").read_text() == "xxx"
+
+
+async def test_a_change_that_cannot_reach_the_layer_fails_the_test(
+    podwire_cluster: podwire.Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def save() -> None:
+        Path("orders.new").write_text("new")
+        for attempt in (os.listdir, lambda: os.remove("orders"), lambda: os.mkdir("a")):
+            with pytest.raises(podwire.UsageError):
+                attempt()
+        with suppress(podwire.UsageError):
+            os.replace("orders.new", "orders")
+
+    (tmp_path / "orders").write_text("image")
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(Exception, match=r"os.rename\(\) on .*orders.new.*writable layer.*run\(\)"):  # noqa: PT012
+        async with podwire_cluster.serve(save, image="shop"):
+            await podwire_cluster.apply(job("save", container()))
+            await podwire_cluster.wait("job/save")
+    assert os.listdir(tmp_path) == ["orders"]
+
+
+@pytest.mark.parametrize("has_tmp_volume", [False, True])
+async def test_a_read_only_root_rejects_writes_outside_volumes(
+    podwire_cluster: podwire.Cluster,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    has_tmp_volume: bool,
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (project / "podwire_lazy_module.py").write_text("")
+    monkeypatch.chdir(project)
+    monkeypatch.syspath_prepend(project)
+    monkeypatch.setattr("sys.dont_write_bytecode", False)
+    monkeypatch.setattr("sys.pycache_prefix", None)
+
+    def error_of(attempt: Callable[[], object]) -> int | None:
+        try:
+            attempt()
+        except OSError as error:
+            return error.errno
+        return None
+
+    def attempt() -> list[int | None]:
+        __import__("podwire_lazy_module")
+        Path(os.devnull).write_text("x")
+        Path("/etc/resolv.conf").read_text()
+        (tmp_path / "results").write_text("x")
+        with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+            sqlite3.connect("orders.db")
+        return [
+            error_of(lambda: Path("orders").write_text("x")),
+            error_of(lambda: os.makedirs("cache", exist_ok=True)),
+            error_of(lambda: os.remove("podwire_lazy_module.py")),
+            error_of(lambda: tempfile.NamedTemporaryFile().close()),  # noqa: SIM115
+            error_of(lambda: tempfile.TemporaryDirectory().cleanup()),
+        ]
+
+    mounted = server(
+        volumeMounts=[{"name": "tmp", "mountPath": "/tmp"}] * has_tmp_volume,
+        securityContext={"readOnlyRootFilesystem": True},
+    )
+    shop = deployment("shop", mounted, volumes=[{"name": "tmp", "emptyDir": {}}])
+    async with podwire_cluster.serve(answering(attempt), image="shop"):
+        await podwire_cluster.apply([shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        temporary = None if has_tmp_volume else errno.EROFS
+        assert await ask(podwire_cluster) == [[errno.EROFS] * 3 + [temporary] * 2]
+    del sys.modules["podwire_lazy_module"]
+    assert sorted(os.listdir(project)) == ["__pycache__", "podwire_lazy_module.py"]
 
 
 async def test_a_built_in_image_returns_after_the_block(podwire_cluster: podwire.Cluster) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import weakref
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from podwire.testing.instances.instance import in_pods, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
-from podwire.testing.serving.volumes import in_volume
+from podwire.testing.serving.volumes import redirected
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -19,12 +21,29 @@ SESSIONS: Final[weakref.WeakKeyDictionary[Session, None]] = weakref.WeakKeyDicti
 
 def _connect(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
     # Most tests do not use sqlite3, and some interpreters lack it.
-    from podwire.testing.serving.files.sqlite_connection import connect
+    from podwire.testing.serving.files.sqlite_connection import PARAMETERS, connect
 
-    args = (*(in_volume(instance, each) or each for each in args[:1]), *args[1:])
-    if on_host := in_volume(instance, options.get("database")):
-        options["database"] = on_host
+    if instance.mounts and (args or "database" in options):
+        options = dict(zip(PARAMETERS, args, strict=False)) | options
+        args, options = (), options | _in_container(instance, options)
     return connect(original, args, options, SESSIONS)
+
+
+def _in_container(instance: Instance, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments that name the container's file of a database."""
+    name, query = os.fsdecode(options["database"]), {}
+    if name.startswith("file:") and options.get("uri"):
+        parts = urlsplit(name)
+        name, query = unquote(parts.path), dict(parse_qsl(parts.query))
+    if name in ("", ":memory:") or query.get("mode") == "memory":
+        return {}
+    try:
+        path = redirected(instance, name, is_change=query.get("mode") != "ro")
+    except OSError:  # SQLite reads such a database if it exists, and has its own errors
+        path, query = redirected(instance, name), query | {"mode": "ro"}
+    if not query:
+        return {"database": path}
+    return {"database": f"file:{quote(path)}?{urlencode(query)}", "uri": True}
 
 
 def release(instance: Instance) -> None:
