@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base import linux
 from podwire.emulator.host.linux.host_link import HostLink
-from podwire.emulator.host.linux.real_connections import established, reset
+from podwire.emulator.host.linux.real_connections import established, half_open, reset
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_loopback, parse_address
 from podwire.emulator.net.faults import LinkFault, from_json, machine
 from podwire.emulator.net.stack.sock.blackhole import Blackhole
+from podwire.emulator.net.stack.sock.tcp_state import SYN_RECEIVED
 from podwire.emulator.net.wire import tcp
 
 if TYPE_CHECKING:
@@ -42,9 +43,10 @@ def list_ends(call: Call, name: str, kernel: Kernel, services: Services) -> TcpE
             "is_near": not targets.isdisjoint(link.near),
             "is_far": not targets.isdisjoint(link.far),
             "is_blackholed": is_blackholed,
+            "is_half_open": is_half_open,
         }
         for ns, targets in places
-        for key, is_blackholed in _sockets(ns, services)
+        for key, is_blackholed, is_half_open in _sockets(ns, services)
         if not is_loopback(key[0])
     ]
     return {"ends": ends, "translations": [each for ns, _ in places for each in _translations(ns)]}
@@ -54,13 +56,21 @@ def _encoded(key: Iterable[int]) -> list[int | str]:
     return [format_ip(each) if each > IP_MAX else each for each in key]
 
 
-def _sockets(ns: NetNs, services: Services) -> Iterator[tuple[Key, bool]]:
-    """Yield the emulated and the real sockets, each with whether it is blackholed."""
-    for key, connection in ns.sockets.established().items():
-        yield key, connection.blackhole is not None
+def _sockets(ns: NetNs, services: Services) -> Iterator[tuple[Key, bool, bool]]:
+    """Yield the emulated and the real sockets, with whether each is blackholed and half-open."""
+    for key, connection in _emulated(ns).items():
+        yield key, connection.blackhole is not None, connection.state is SYN_RECEIVED
     if isinstance(ns.delivery, HostLink) and (found := services.host_namespaces().find(ns)):
-        for key in established(found.network):
-            yield key, ns.delivery.is_blackholed(key)
+        # In this order, a socket whose handshake has just ended is not missed.
+        opening = dict.fromkeys(half_open(found.network), True)
+        for key, is_half_open in (
+            opening | dict.fromkeys(established(found.network), False)
+        ).items():
+            yield key, ns.delivery.is_blackholed(key), is_half_open
+
+
+def _emulated(ns: NetNs) -> dict[Key, TcpConnection]:
+    return ns.sockets.established() | ns.sockets.half_open()
 
 
 def _translations(ns: NetNs) -> Iterator[list[list[int | str]]]:
@@ -83,7 +93,7 @@ def _find(ends: Iterable[TcpEnd], kernel: Kernel) -> Iterator[tuple[Key, TcpConn
         )
         key = (local, port, remote, remote_port)
         if ns not in emulated:
-            emulated[ns] = ns.sockets.established()
+            emulated[ns] = _emulated(ns)
         if key in emulated[ns]:
             yield key, emulated[ns][key]
         elif isinstance(ns.delivery, HostLink):

@@ -352,6 +352,8 @@ class TcpEnd(TypedDict):
     is_far: bool
     # Its connection has been reset silently.
     is_blackholed: bool
+    # It waits for the last ACK of the handshake, which its client may consider complete.
+    is_half_open: bool
 
 
 class TcpEnds(TypedDict):

@@ -29,6 +29,7 @@ Key = tuple[int, int, int, int]
 
 _ESTABLISHED: Final = 1
 _SYN_SENT: Final = 2
+_SYN_RECEIVED: Final = 3
 _UNCONNECTED: Final = 7
 _LISTEN: Final = 10
 # The kernel answers immediately, unless the socket is gone or it has just sent a challenge ACK.
@@ -39,6 +40,11 @@ CHALLENGE_TIMEOUT_S: Final = 0.6
 def established(network: int) -> list[Key]:
     """Return the TCP connections in the network namespace with this descriptor."""
     return _sockets(network, _ESTABLISHED)
+
+
+def half_open(network: int) -> list[Key]:
+    """Return its TCP connections that wait for the last ACK of their handshake."""
+    return _sockets(network, _SYN_RECEIVED)
 
 
 def tcp_sockets(network: int) -> list[Key]:

@@ -85,6 +85,8 @@ def _near_connections(
         if has_far and (peer is None or not peer[1]["is_far"]):
             continue
         sockets = [(name, end), *([peer] if peer else ())]
+        if all(socket["is_half_open"] for _, socket in sockets):
+            continue
         seen.update((*socket["key"],) for _, socket in sockets)
         yield sockets
 

@@ -65,6 +65,22 @@ def test_a_pooled_connection_hangs_and_a_new_one_works(node: str) -> None:
     run(test, node)
 
 
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_connection_is_reset_while_its_last_ack_is_in_flight(is_silent: bool) -> None:
+    async def test(cluster: podwire.Cluster, http: aiohttp.ClientSession, seen: list[str]) -> None:
+        await cluster.reset("client", "bank")
+        async with cluster.impair("client", "bank", delay="200ms"):
+            reader, writer = await cluster.network("client").open_connection("bank", 80)
+            assert await cluster.reset("client", "bank", silent=is_silent) == 1
+            writer.write(b"GET /lost HTTP/1.1\r\nHost: bank\r\n\r\n")
+            with pytest.raises(TimeoutError if is_silent else ConnectionResetError):
+                await asyncio.wait_for(reader.read(1), 3)
+            writer.close()
+        assert seen == ["/first"]
+
+    run(test)
+
+
 def test_a_connection_counts_once_and_can_still_be_reset_openly() -> None:
     async def test(cluster: podwire.Cluster, http: aiohttp.ClientSession, seen: list[str]) -> None:
         async with cluster.schedule([{"reset": ["client", "bank"], "silent": True}]):

@@ -419,6 +419,10 @@ class SocketTable(PassiveOpen, LocalDelivery):
         opening = (SYN_SENT, SYN_RECEIVED, TIME_WAIT, CLOSED)
         return {key: each for key, each in self._connections.items() if each.state not in opening}
 
+    def half_open(self) -> dict[Key, TcpConnection]:
+        """Return the TCP connections that wait for the last ACK of their handshake."""
+        return {key: each for key, each in self._connections.items() if each.state is SYN_RECEIVED}
+
     def reset_connections(self) -> None:
         """Reset the TCP connections of killed programs; those that they have closed continue."""
         for connection in list(self._connections.values()):
