@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import bisect
 import enum
+import functools
 import itertools
 import math
 import re
@@ -129,6 +130,7 @@ class _Run:
         self._changes = [*history.changes]
         self._spans = [(began, ended) for began, ended in history.spans]
         self.fault_times = sorted([*faults, *(each.moment.at for each in self._changes)])
+        self._mark_times = faults
         self._usual_s = self._usual_transits()
         self._overtakers = _overtakers(messages, self._is_late)
         self._gaps = [each.sent.tick for each in messages if each.discarded_before]
@@ -185,6 +187,19 @@ class _Run:
         index = bisect.bisect_left(self.fault_times, start.at)
         return index < len(self.fault_times) and self.fault_times[index] <= end.at
 
+    def _is_interrupted(self, sent: Moment, failed: Moment) -> bool:
+        """Return whether the list has a fault, a start or an exit between these moments."""
+        # A fault precedes the disturbed messages of its own instant.
+        index = bisect.bisect_right(self._mark_times, sent.at)
+        if index < len(self._mark_times) and self._mark_times[index] <= failed.at:
+            return True
+        # An exit may be recorded just after the failure that it has caused.
+        return any(sent.tick < each.tick and each.at <= failed.at for each in self._listed_changes)
+
+    @functools.cached_property
+    def _listed_changes(self) -> list[Moment]:
+        return [each.moment for each in self.change_entries()]
+
     def _immediate_replies(self, routine: set[Message]) -> dict[Message, Message]:
         """Return the reply of each request that was the very next event at its server."""
         events: dict[str, list[tuple[int, Message]]] = defaultdict(list)
@@ -230,7 +245,7 @@ class _Run:
             first.note = _trouble(message)
             return
         if outcome is None or (message.is_held and message.resumed is None):
-            if message.failed is None or not self._has_fault_between(message.sent, message.failed):
+            if message.failed is None or not self._is_interrupted(message.sent, message.failed):
                 first.note = "; ".join(filter(None, (_trouble(message), _final_failure(message))))
                 return
             # The failure must not precede the fault that may have caused it.

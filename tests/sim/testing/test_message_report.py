@@ -84,6 +84,19 @@ async def overtake_a_lease(cluster: podwire.Cluster, cut: str = "[a, store]") ->
             await b.put("http://store/owner", data=f"healthy {number}")
 
 
+def test_a_request_that_a_silent_reset_has_lost_is_listed_once() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        async with cluster.serve(store, name="store", port=80), cluster.session(pod="a") as a:
+            await a.put("http://store/owner", data="first")
+            await cluster.reset("a", "store", silent=True)
+            with pytest.raises(TimeoutError):
+                await a.put("http://store/owner", data="lost", timeout=aiohttp.ClientTimeout(3))
+
+    text = report_of(test)[MESSAGES]
+    assert text.count("PUT /owner lost") == 1
+    assert_in_order(text, "== silent reset", r"lost\n +! dropped .*silently.*never delivered")
+
+
 @pytest.mark.thorough("flannel-nodes", "calico-nodes")
 @pytest.mark.parametrize(
     ("network", "cut"),
