@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import math
 from typing import TYPE_CHECKING, Final
 
@@ -24,6 +25,7 @@ from podwire.emulator.net.faults import DNS
 from podwire.testing.conditions import is_ready
 from podwire.testing.instances.verdict import STABLE_S, Period
 from podwire.testing.known_exits import failed_containers
+from podwire.testing.readiness import ReadinessWait
 from podwire.testing.search.fabric_recovery import FabricRecovery
 from podwire.testing.search.targets import is_live, key_of, stable_name
 from podwire.testing.serving.host_health import last_output, showing_output
@@ -40,6 +42,8 @@ if TYPE_CHECKING:
 
 # Longer than the kubelet's longest back-off.
 WITHIN_S: Final = 330.0
+# Shorter, so that its error, which has the reason, comes first.
+LISTENS_WITHIN_S: Final = WITHIN_S - 10
 # The limit for listing the pods again during a fault.
 LIST_WITHIN_S: Final = 1.0
 PROBES: Final = ("readinessProbe", "livenessProbe")
@@ -224,6 +228,7 @@ class Recovery:
             ):
                 pod = await self._until_ready(namespace, name)
                 if pod is not None:
+                    await self._until_listening(pod)
                     await self._until_served(pod, services)
 
     async def _until_replaced(self, workload: Target) -> list[Object]:
@@ -271,6 +276,18 @@ class Recovery:
         if pod is None or not is_live(pod):
             return None
         return pod
+
+    async def _until_listening(self, pod: Object) -> None:
+        """Wait for the programs that replace a pod's images, which may start after it is Ready."""
+        cluster, (namespace, name) = self._cluster, key_of(pod)
+        if cluster._image_blocks.open:
+            read = functools.partial(cluster._api.client.get, PODS, namespace, name)
+            wait = ReadinessWait(
+                cluster._machines, cluster._api, cluster._image_blocks, namespace, read
+            )
+            await wait.until_serving(
+                pod, "chaos: all faults are healed", LISTENS_WITHIN_S, needs_all=True
+            )
 
     async def _until_served(self, pod: Object, services: Iterable[Object]) -> None:
         """Return when each of the Services that select a pod forwards to it."""

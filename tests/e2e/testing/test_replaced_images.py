@@ -150,6 +150,22 @@ async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
     assert not any(map(os.path.exists, private))
 
 
+async def test_chaos_ends_when_a_host_program_listens_again(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    # It starts slowly the second time, and its pod has no probe.
+    script = 'test -e "$1" && sleep 2; touch "$1"; exec "$0" -c "$2"'
+    argv = ["sh", "-c", script, sys.executable, str(tmp_path / "started"), WRITER]
+    env = {**os.environ, "COVERAGE_FILE": str(tmp_path / "measured")}
+    async with cluster.run(argv, image="slow", env=env, **QUIET):
+        await cluster.apply([deployment("slow", server("slow")), service("slow")])
+        await cluster.wait("deployment/slow")
+        options: dict[str, Any] = {"faults": "crash", "seed": 1, "max_duration": 1}
+        async with cluster.chaos(targets="deployment/slow", **options) as chaos:
+            await cluster.until(lambda: chaos.schedule)
+        assert len(*await fetch(cluster, "slow")) > 1
+
+
 async def test_the_exit_of_a_host_program_ends_its_job(cluster: Cluster) -> None:
     def exiting(name: str, code: int) -> dict[str, Any]:
         return job(name, container(image="task", env=[{"name": "CODE", "value": str(code)}]))
