@@ -150,6 +150,8 @@ class StackTransport(asyncio.Transport):
 
     # Lets loop.start_tls() run TLS over it.
     _start_tls_compatible = True
+    # asyncio reads once in each iteration of the loop, so a task can still reply to the last data.
+    _defers_eof = False
 
     def __init__(
         self,
@@ -234,12 +236,15 @@ class StackTransport(asyncio.Transport):
             self._force_close(error)
 
     def _notify_protocol(self) -> None:
-        connection = self._connection
+        connection, data = self._connection, b""
         if self._reading and not self._closing:
             data = connection.read()
             if data:
                 feed(self._protocol, data, lambda: self._lost)
-        if self._reading and not self._closing and connection.eof and not self._eof_given:
+        has_eof = self._reading and not self._closing and connection.eof and not self._eof_given
+        if has_eof and data and self._defers_eof and not connection.error:
+            self._loop.call_soon(self.pump)
+        elif has_eof:
             self._eof_given = True
             keep_open = self._protocol.eof_received()  # type: ignore[attr-defined]
             if not keep_open:

@@ -242,6 +242,22 @@ def test_an_application_finishes_its_requests_after_sigterm(run: Run, interface:
     run(check)
 
 
+def test_a_client_completes_the_closing_handshake_of_a_terminated_server(run: Run) -> None:
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        assert scope["type"] == "websocket"
+        await receive()
+        await send({"type": "websocket.accept"})
+        await receive()
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(asgi, name="app", port=80), cluster.session() as http:
+            websocket = await http.ws_connect("http://app/")
+            message, _ = await asyncio.gather(websocket.receive(), cluster.delete("pod/app"))
+            assert message.data == websocket.close_code == 1012
+
+    run(check)
+
+
 def test_asgi_finishes_uploads_and_closes_websockets_after_sigterm() -> None:
     async def asgi(scope: Any, receive: Any, send: Any) -> None:
         assert scope["type"] != "lifespan"
