@@ -32,6 +32,7 @@ from podwire.testing.backends.chosen_network import ChosenNetwork
 from podwire.testing.blocks import block
 from podwire.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.testing.instances.verdict import Expected
+from podwire.testing.serving.arguments import without_pytests_arguments
 from podwire.testing.serving.call_pods import CallPods, locate
 from podwire.testing.serving.calls import bind_call, call_in_pod
 from podwire.testing.serving.host_access import Forwarder
@@ -113,13 +114,14 @@ class ClusterPrograms(ClusterObjects):
         may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
         shared: bool = False,
+        separate: Sequence[str] = (),
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
         A string such as ``"shop.main:app"`` names the program, and each start of a container
-        imports the project's modules again.  An object shares its modules with the test.  If its
-        replicas or restarts share a module's dict, list or set that it changes, the end of the
-        block raises ``UsageError``, unless ``shared`` is true.
+        imports the project's modules again, and the libraries in ``separate``.  An object shares
+        its modules with the test.  If its replicas or restarts share a module's dict, list or set
+        that it changes, the end of the block raises ``UsageError``, unless ``shared`` is true.
 
         ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
         or a function without arguments, which is called for each replica and each restart.  It
@@ -195,7 +197,9 @@ class ClusterPrograms(ClusterObjects):
         async with contextlib.AsyncExitStack() as stack:
             watch = stack.enter_context(self._supervision.watching("serve", expected))
             stack.enter_context(checking_shared_state(program, watch, is_intended=shared))
-            stack.enter_context(separate_modules(program))
+            stack.enter_context(separate_modules(program, separate))
+            if image or isinstance(program, str):
+                stack.enter_context(without_pytests_arguments())
             stack.callback(self._chaos.teardown.end)
             await start(stack, _Served(program, create, watch))
             await stack.enter_async_context(self._supervision.running(watch, self._last_output))

@@ -351,6 +351,7 @@ class SyncMethods:
         may_fail: type[BaseException] | int | tuple[type[BaseException] | int, ...] = (),
         allow_programs: Sequence[str] = (),
         shared: bool = False,
+        separate: Sequence[str] = (),
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
 

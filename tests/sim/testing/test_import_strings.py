@@ -11,6 +11,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 import coverage
+import prometheus_client
 import pytest
 
 import podwire
@@ -88,6 +89,59 @@ async def test_the_test_keeps_its_own_modules(
     assert shop_modules().keys() == {"shop", "shop.state", "shop.later"}
     assert sys.modules["shop.state"] is state
     assert type(sys.modules["shop.later"]) is type(sys)
+
+
+METRICS: Final = """
+    import argparse, asyncio
+
+    import plugins, web_metrics
+    from prometheus_client import Counter, generate_latest
+    from test_probe import SEEN
+
+    ORDERS = Counter("orders", "Orders")
+    plugins.NAMES.append("shop")
+
+    async def main():
+        parser = argparse.ArgumentParser()
+        parser.add_argument("--step", type=int, default=1)
+        ORDERS.inc(parser.parse_args().step)
+        web_metrics.REQUESTS.inc()
+        lines = generate_latest().decode().splitlines()
+        SEEN.append([*plugins.NAMES, *(each for each in lines if each.endswith("_total 1.0"))])
+        await asyncio.Event().wait()
+"""
+LIBRARIES: Final = {
+    "plugins.py": "NAMES = []",
+    "web_metrics.py": "import prometheus_client as p; REQUESTS = p.Counter('requests', 'All')",
+    "web_metrics-1.dist-info/RECORD": "web_metrics.py,,",
+    "web_metrics-1.dist-info/METADATA": "Name: web-metrics\nRequires-Dist: prometheus-client>=0.8",
+}
+
+
+async def test_each_container_has_its_own_registries_and_none_of_pytests_arguments(
+    podwire_cluster: podwire.Cluster,
+    project: Project,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    installed = {f"site-packages/{name}": text for name, text in LIBRARIES.items()}
+    seen = project({"shop/main.py": METRICS, **installed})
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
+    monkeypatch.setattr("sys.argv", ["bin/pytest", "-k", "shop"])
+    async with podwire_cluster.serve(
+        "shop.main:main", name="shop", replicas=2, separate=["plugins"]
+    ):
+        assert seen == [["shop", "requests_total 1.0", "orders_total 1.0"]] * 2
+    assert sys.argv == ["bin/pytest", "-k", "shop"]
+    assert prometheus_client.REGISTRY.get_sample_value("orders_total") is None
+    wrong: list[tuple[Any, Any, str]] = [
+        ("shop.main:main", "plugins", "must be a list"),
+        ("shop.main:main", ["web-metrics"], "not an installed library"),
+        (shop_modules, ["plugins"], "needs an import string"),
+    ]
+    for program, separate, message in wrong:
+        with pytest.raises(podwire.UsageError, match=message):
+            await podwire_cluster.serve(program, name="shop", separate=separate).__aenter__()
 
 
 LOOKUPS: Final = """

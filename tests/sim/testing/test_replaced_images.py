@@ -359,7 +359,7 @@ async def test_a_read_only_root_rejects_writes_outside_volumes(
             error_of(lambda: Path("orders").write_text("x")),
             error_of(lambda: os.makedirs("cache", exist_ok=True)),
             error_of(lambda: os.remove("podwire_lazy_module.py")),
-            error_of(lambda: tempfile.NamedTemporaryFile().close()),  # noqa: SIM115
+            error_of(lambda: tempfile.NamedTemporaryFile().close()),
             error_of(lambda: tempfile.TemporaryDirectory().cleanup()),
         ]
 

@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import importlib
 import re
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.testing.serving.modules import separation
+from podwire.testing.serving.modules.libraries import separate_libraries
 from podwire.testing.serving.modules.proxy import unwrapped
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 IMPORT_ADVICE: Final = (
     "As under Uvicorn, modules are imported on the event loop. Move what waits or runs a loop into "
@@ -61,8 +65,12 @@ class ImportString:
             ) from None
 
 
-def separate_modules(program: object) -> contextlib.AbstractContextManager[None]:
+def separate_modules(
+    program: object, libraries: Sequence[str]
+) -> contextlib.AbstractContextManager[None]:
     """Return the block in which a program can start, if it is an import string."""
     if isinstance(program, str):
-        return separation.separating(ImportString(program).module)
+        return separation.separating(ImportString(program).module, *separate_libraries(libraries))
+    if libraries:
+        raise UsageError("serve: separate= needs an import string, such as 'shop.main:app'")
     return contextlib.nullcontext()

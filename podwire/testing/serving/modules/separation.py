@@ -29,9 +29,9 @@ class _Finder:
         self.of_test = ModuleTable(self.find_original, is_private=False)
         self._named: set[str] = set()
 
-    def add(self, named: str) -> None:
-        """Replace the modules that the test has imported, including those of another package."""
-        self._named.add(named)
+    def add(self, named: Sequence[str]) -> None:
+        """Replace the modules that the test has imported, including those of further packages."""
+        self._named.update(named)
         # Finding the directories of a namespace package reads its parent, so that comes later.
         for name, module in sorted(sys.modules.copy().items(), reverse=True):
             spec = variables_of(module).get("__spec__")
@@ -99,8 +99,8 @@ _LOCK: Final = threading.Lock()
 
 
 @contextlib.contextmanager
-def separating(named: str) -> Generator[None]:
-    """Let containers have copies of the project and of the module ``named``; blocks may overlap."""
+def separating(*named: str) -> Generator[None]:
+    """Let containers have copies of the project and of these modules; blocks may overlap."""
     with _LOCK:
         finder = _FINDERS[0] if _FINDERS else _Finder()
         if not _FINDERS:
