@@ -23,7 +23,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.testing.attached.leftovers import describe_leftovers
 from podwire.testing.objects import Objects
-from tests.support import builders
+from tests.support import builders, workloads
 from tests.support.claims import pod_with_claims
 from tests.support.guide_sections import assert_shown, listing
 from tests.support.harness import Podwire, wait_for
@@ -237,6 +237,25 @@ async def test_programs_run_beside_the_users_pods_of_the_same_names(user: User) 
             assert any(name.startswith("pods/client-") for name in user.objects())
             assert (await cluster.trace("client", "shop:80")).delivered
         assert packets
+
+
+async def test_code_replaces_an_image_but_not_in_the_users_pods(user: User) -> None:
+    def create() -> web.Application:
+        assert Path("/etc/shop/mode").read_text() == "sale"
+        return shop()
+
+    mounted = workloads.server(volumeMounts=[{"name": "mode", "mountPath": "/etc/shop"}])
+    volumes = [{"name": "mode", "configMap": {"name": "mode"}}]
+    manifests = [config_map("mode", mode="sale"), workloads.service("shop")]
+    async with Cluster.attach(user.name) as cluster:
+        with pytest.raises(UsageError, match=r"selects pod/web.* this run did not create"):
+            await cluster.serve(shop, image="nginx").__aenter__()
+        async with cluster.serve(create, image="shop"):
+            await cluster.apply(
+                [*manifests, workloads.deployment("shop", mounted, volumes=volumes)]
+            )
+            await cluster.wait("deployment/shop")
+            await until_shop_responds(cluster)
 
 
 async def test_a_host_program_is_rejected_with_the_reason_of_its_node(
