@@ -11,10 +11,12 @@ from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.sandbox import complaint_of, create_sandbox, delete_sandbox
+from podwire.emulator.base.delays import POD_START
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.disk_errors import message_on_machine
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import controller_of
 from podwire.emulator.userland.shell.processes import Program
 
 if TYPE_CHECKING:
@@ -30,7 +32,11 @@ class PodSandbox:
     """The sandbox of one pod over time; ``current`` is None while the pod has none."""
 
     def __init__(
-        self, node: NodeRuntime, record: PodRecord, record_event: Callable[[str, str, str], None]
+        self,
+        node: NodeRuntime,
+        pod: PodSpec,
+        record: PodRecord,
+        record_event: Callable[[str, str, str], None],
     ) -> None:
         self.current: Sandbox | None = None
         # The ID of the sandbox that is being created.
@@ -38,6 +44,9 @@ class PodSandbox:
         self._node = node
         self._record = record
         self._event = record_event
+        # Plain pods include the clients of a test, whose start must not shift its requests.
+        delay_s = node.role.draw_delay_s(POD_START) if controller_of(pod.obj) else 0.0
+        self._delayed_until = node.role.clock.monotonic() + delay_s
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -50,8 +59,10 @@ class PodSandbox:
         return self._record.sync_try_at - self._now()
 
     def creation_backoff_left_s(self) -> float:
-        """Like ``backoff_left_s``, including the backoff after a failed mount."""
-        return max(self.backoff_left_s(), self._record.mount_try_at - self._now())
+        """Like ``backoff_left_s``, including the backoff after a failed mount, and a delay."""
+        # A timer for less than the clock's resolution would not advance it.
+        delay_s = round(self._delayed_until - self._node.role.clock.monotonic(), 6)
+        return max(self.backoff_left_s(), self._record.mount_try_at - self._now(), delay_s)
 
     async def create(self, pod: PodSpec, renew: Callable[[str], None]) -> bool:
         """Return False after a failure; ``renew`` gets the ID if the pause process is signaled."""

@@ -58,7 +58,7 @@ class PodWorker:
     def __init__(self, node: NodeRuntime, pod: PodSpec, record: PodRecord) -> None:
         self.pod = pod
         self.record = record
-        self._sandbox = PodSandbox(node, record, self._event)
+        self._sandbox = PodSandbox(node, pod, record, self._event)
         self.containers: dict[str, Container] = {}
         self.logs = PodLogs(node.pod_logs(pod), node.role.clock)
         self._node = node

@@ -33,6 +33,7 @@ from podwire.agents.kubeproxy.core.pause import Pause
 from podwire.agents.kubeproxy.core.writer import CHANGES_PER_TEXT
 from podwire.agents.kubeproxy.health import HealthServers
 from podwire.agents.kubeproxy.iptables import IptablesProxier
+from podwire.emulator.base.delays import ENDPOINTS_UPDATE
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import next_tick
@@ -313,6 +314,8 @@ class _KubeProxy:
             took_s = self._env.clock.monotonic() - began
             rest = pause.after(took_s, at_once=at_once)
             complete, at_once = await self._next_change(rest)
+            if not complete and (delay_s := self._env.draw_delay_s(ENDPOINTS_UPDATE)):
+                await wait_for_event(self._is_urgent, delay_s)
 
     def _write_failed(self, error: PodwireError) -> None:
         self._env.log.error("Failed to write the rules: %s", error)

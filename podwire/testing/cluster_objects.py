@@ -23,6 +23,7 @@ from podwire.testing.conditions import (
     parse_condition,
     why_unreachable,
 )
+from podwire.testing.forwarding import until_forwarded
 from podwire.testing.known_exits import Awareness
 from podwire.testing.objects import read_manifest
 from podwire.testing.readiness import ReadinessWait, asks_for_readiness
@@ -47,6 +48,11 @@ def _runs_containers(obj: Object) -> bool:
     return obj.get("kind") == "Pod" or any(
         dig(obj, "spec", name) for name in ("template", "jobTemplate")
     )
+
+
+def _has_endpoints(obj: Object) -> bool:
+    """Return whether an object is a Service, or has pods that a Service may select."""
+    return obj.get("kind") == "Service" or _runs_containers(obj)
 
 
 class ClusterObjects(ClusterLifecycle):
@@ -155,7 +161,8 @@ class ClusterObjects(ClusterLifecycle):
         ``namespace``.  ``condition`` is ``ready`` (a pod is ready, a rollout is complete, a Job has
         succeeded), ``served`` (all nodes forward a Service's traffic to its pods), or a condition
         of ``kubectl wait --for``: ``create``, ``delete``, ``condition=Available`` or
-        ``jsonpath={.status.x}=1``.
+        ``jsonpath={.status.x}=1``.  In a block of ``serve`` or ``run``, it then waits until all
+        nodes forward the object's Services to the ready pods; during a fault, for at most 2 s.
 
         Raises ``TimeoutError`` after ``timeout`` seconds, with the last status and warning of the
         object and of a pod that it waits for, and ``UsageError`` for an unknown kind or condition.
@@ -163,17 +170,36 @@ class ClusterObjects(ClusterLifecycle):
         raised immediately, with the reason; it is then also a ``PodwireError``.  That includes a
         pod whose image is neither built in, real nor replaced by a program.
         """
-        if not asks_for_readiness(condition):
-            return await self._wait(name, condition, namespace, timeout, is_by_test=True)
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + timeout
+        if asks_for_readiness(condition):
+            found = await self._until_ready(name, condition, namespace, timeout)
+        else:
+            found = await self._wait(name, condition, namespace, timeout, is_by_test=True)
+        has_programs = self._supervision.running_blocks or self._image_blocks.open
+        if has_programs and (found is None or _has_endpoints(found)):
+            try:
+                async with asyncio.timeout_at(deadline):
+                    await until_forwarded(self._api.client, self._machines, namespace, found)
+            except TimeoutError:
+                raise TimeoutError(
+                    f"{name}: {condition}, but not all nodes forward to the ready pods within "
+                    f"{timeout:g} s: pass a longer timeout, or see cluster.diagnose()"
+                ) from None
+        return found
+
+    async def _until_ready(
+        self, name: str, condition: str, namespace: str, timeout_s: float
+    ) -> Object | None:
         read = functools.partial(self._find_named, name, namespace)
         readiness = ReadinessWait(self._machines, self._api, self._image_blocks, namespace, read)
         loop = asyncio.get_running_loop()
         began_at = loop.time()
         async with readiness.ending_early(f"{name}: will never be {condition}"):
-            found = await self._wait(name, condition, namespace, timeout, is_by_test=True)
+            found = await self._wait(name, condition, namespace, timeout_s, is_by_test=True)
             if found is not None and self._image_blocks.open:
-                left_s = began_at + timeout - loop.time()
-                missing = f"{name}: not serving within {timeout:g} s"
+                left_s = began_at + timeout_s - loop.time()
+                missing = f"{name}: not serving within {timeout_s:g} s"
                 await readiness.until_serving(
                     found, missing, left_s, needs_all=condition == "ready"
                 )

@@ -198,6 +198,7 @@ class ClusterPrograms(ClusterObjects):
             stack.enter_context(separate_modules(program))
             stack.callback(self._chaos.teardown.end)
             await start(stack, _Served(program, create, watch))
+            stack.enter_context(self._machines.with_delays())
             await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             stack.callback(self._chaos.teardown.begin)
             yield
@@ -615,7 +616,7 @@ class ClusterPrograms(ClusterObjects):
         async with advised(self._api, namespace):
             await self._api.client.create(PODS, pod)
         try:
-            await self.wait(f"pod/{name}", namespace=namespace)
+            await self._wait(f"pod/{name}", "ready", namespace)
             yield
         finally:
             await self._remove(PODS, namespace, name)

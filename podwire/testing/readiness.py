@@ -13,10 +13,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.host.control.image_rules import containers_of, workload_of
-from podwire.emulator.kube.apimachinery.labels import service_selects
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
-from podwire.emulator.kube.client.meta import labels_of, pod_ips
-from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.client.resource import PODS
 from podwire.testing.advice import explain_state
 from podwire.testing.conditions import UnreachableError, describe_state, is_ready
 from podwire.testing.polling import pause_after
@@ -27,7 +25,6 @@ from podwire.testing.serving.images.pods import (
     pods_of,
     rule_of,
 )
-from podwire.testing.watches import until_served
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
@@ -128,7 +125,7 @@ class ReadinessWait:
     async def until_serving(
         self, obj: Object, wanted: str, timeout_s: float, *, needs_all: bool
     ) -> None:
-        """Wait until the programs in an object's pods listen, and all nodes reach them.
+        """Wait until the programs in an object's pods listen.
 
         Unless the condition ``needs_all`` pods, only the ready ones count.  The status of a
         workload can be older than a crash of its pods.
@@ -142,8 +139,6 @@ class ReadinessWait:
                     if not (missing := await self._why_not_serving(pods)):
                         break
                     await asyncio.sleep(pause_after(loop.time() - began_at))
-                missing = "not all nodes forward to its pods"
-                await self._until_forwarded(pods)
         except TimeoutError:
             raise TimeoutError(f"{wanted}: {missing}") from None
 
@@ -171,14 +166,3 @@ class ReadinessWait:
             if not is_ready(pod):
                 return f"pod/{name_of(pod)} is not ready: {describe_state(pod)}"
         return ""
-
-    async def _until_forwarded(self, pods: Iterable[Object]) -> None:
-        client = self._api.client
-        for service in (await client.list(SERVICES, self._namespace)).items:
-            spec = service["spec"]
-            is_ipv6 = (spec.get("ipFamilies") or [""])[0] == "IPv6"
-            for pod in pods if spec.get("type") != "ExternalName" else ():
-                if service_selects(spec.get("selector"), labels_of(pod)):
-                    for address in (ip for ip in pod_ips(pod) if (":" in ip) == is_ipv6):
-                        place = namespace_of(service), name_of(service)
-                        await until_served(client, self._machines, *place, address)

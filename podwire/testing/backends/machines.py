@@ -119,6 +119,10 @@ class Machines(ABC):
         """Return at least the pods of a namespace that have reached their nodes."""
         return (await api.list(PODS, namespace)).items
 
+    def with_delays(self) -> contextlib.AbstractContextManager[None]:
+        """Return a block in which pods and endpoints take the time of production, if simulated."""
+        return contextlib.nullcontext()
+
     @property
     def has_real_images(self) -> bool:
         """Whether an image that is missing now may be loaded or built later."""

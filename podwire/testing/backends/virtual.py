@@ -187,6 +187,10 @@ class Simulated(Machines):
         pods = [worker.pod for each in kubelets if each for worker in each.workers.values()]
         return [dict(pod.obj) for pod in pods if pod.namespace == namespace]
 
+    def with_delays(self) -> contextlib.AbstractContextManager[None]:
+        """See ``Machines``."""
+        return self._known().world.delays.enabled()
+
     @property
     def has_real_images(self) -> bool:
         """See ``Machines``."""

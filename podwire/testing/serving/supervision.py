@@ -216,6 +216,8 @@ class Supervision:
         self.exceptions: dict[str, str] = {}
         # For the report: the teardown of each pod, by its UID.
         self.teardowns: deque[tuple[str, Teardown]] = deque(maxlen=MAX_REMOVED)
+        # The number of ``serve`` and ``run`` blocks whose bodies are running.
+        self.running_blocks = 0
         self._watches: list[Watch] = []
         # The failures of cancelled blocks, whose CancelledError may never reach the test.
         self._unraised: list[_Failure] = []
@@ -277,6 +279,7 @@ class Supervision:
         waits for the recovery of all programs, and later exits do not count.
         """
         self._teardown = -math.inf, -math.inf
+        self.running_blocks += 1
         try:
             yield
             await asyncio.sleep(0)  # a program may have woken the test as its last act
@@ -284,6 +287,7 @@ class Supervision:
                 has_faults = any(each.ended_at == math.inf for each in [*self.faults])
                 await (watch.until_recovered() if has_faults else self.until_recovered())
         finally:
+            self.running_blocks -= 1
             is_running = watch.ended_at == math.inf
             began_at = self._start_of_teardown(watch)
             self._teardown = began_at, math.inf
