@@ -20,6 +20,7 @@ from podwire.agents.weave.core.mesh import connection
 from podwire.agents.weave.node import heartbeats
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.cluster.spec.timings import DEFAULT_TIMINGS
+from podwire.emulator.base.delays import ENDPOINTS_UPDATE, POD_START
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,6 +50,7 @@ def tables_by_page() -> dict[str, dict[str, str]]:
         "docs/calico.md": {"calico": _calico(calico)},
         "docs/gossip-members.md": {"profiles": _gossip_profiles(), "derived": _gossip_derived()},
         "docs/faults.md": {"detection": _failure_detection()},
+        "docs/testing-reference.md": {"delays": _delays()},
         "docs/status.md": {"logged": _logged(calico)},
     }
 
@@ -190,6 +192,30 @@ def _failure_detection() -> str:
                 "Gossip or Weave detects the failure",
                 "[Within seconds](evaluation.md#pod-networks-under-failure)",
                 f"Gossip: within seconds; Weave: after {weave}",
+            ),
+        ],
+    )
+
+
+def _delays() -> str:
+    slos = "https://github.com/kubernetes/community/blob/master/sig-scalability/slos"
+    return md.table(
+        ("Delay", "Range", "Source"),
+        [
+            (
+                "A workload's pod starts",
+                f"{POD_START.min_s:g} to {POD_START.max_s:g} s",
+                f"Kubernetes' [SLO]({slos}/pod_startup_latency.md) allows 5 s at the 99th "
+                "percentile, without pulling images. A "
+                "[scalability test](https://github.com/kubernetes/kubernetes/issues/42000) "
+                "measured 2.1 s there, and a median of 1.1 s.",
+            ),
+            (
+                "A node applies changed endpoints",
+                f"{ENDPOINTS_UPDATE.min_s:g} to {ENDPOINTS_UPDATE.max_s:g} s",
+                "kube-proxy holds a change for up to its `minSyncPeriod`, 1 s by default. The "
+                "minimum is our estimate for an idle cluster, because the "
+                f"[network programming SLI]({slos}/network_programming_latency.md) sets no target.",
             ),
         ],
     )

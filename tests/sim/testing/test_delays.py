@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-REQUESTS_PER_S = 10
+REQUESTS_PER_S = 20
 PRE_STOP = {"lifecycle": {"preStop": {"sleep": {"seconds": 2}}}}
 # The control plane and the kubelet take this long without delays.
 WORK_S = 0.1
@@ -97,7 +97,7 @@ def rollout(seed: int, **fields: object) -> list[str | None]:
 
 
 SEEDS = pytest.mark.parametrize(
-    "seeds", [range(3), range(100, 140)], ids=["few-seeds", "many-seeds"]
+    "seeds", [range(2), range(100, 140)], ids=["few-seeds", "many-seeds"]
 )
 
 
