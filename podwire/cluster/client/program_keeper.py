@@ -24,6 +24,7 @@ from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux import calls, freezer
+from podwire.emulator.host.linux.first_process import first_process_ignores
 from podwire.emulator.host.linux.program import (
     FORWARDED,
     GRACE_MS,
@@ -323,7 +324,9 @@ class Keeper:
                     continue
                 commands.handle(message := self._read())
                 name = message.get("signal", "0")
-                self._signal(int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0))
+                number = int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0)
+                if not (message.get("is_first") and first_process_ignores(child, number)):
+                    self._signal(number)
         except _LostError:
             self._signal(signal.SIGHUP)
             self._signal(signal.SIGCONT)

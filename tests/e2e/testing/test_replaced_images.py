@@ -138,3 +138,43 @@ async def test_served_code_shares_a_pod_with_other_containers(cluster: Cluster) 
     async with cluster.serve(create, image="till"):
         await cluster.wait("deployment/till")
         assert await fetch(cluster, "till") == ["real", "7"]
+
+
+@pytest.mark.filterwarnings("ignore:.*shareProcessNamespace is not emulated")
+@pytest.mark.parametrize(
+    ("name", "setup", "shares", "code"),
+    [
+        ("deaf", "", False, 137),
+        ("shared", "", True, 143),
+        (
+            "waiting",
+            "signal.pthread_sigmask(signal.SIG_BLOCK, [15]); rest = signal.sigwait",
+            False,
+            0,
+        ),
+    ],
+    ids=["no-handler", "shared-namespace", "sigwait"],
+)
+async def test_a_host_program_gets_sigterm_as_process_1(
+    cluster: Cluster, name: str, setup: str, shares: bool, code: int
+) -> None:
+    script = f"import signal\nrest = lambda _: signal.pause()\n{setup}\nprint('up')\nrest([15])"
+    spec = {
+        "containers": [container(image=name)],
+        "restartPolicy": "Never",
+        "shareProcessNamespace": shares,
+        "terminationGracePeriodSeconds": 2 if code == 137 else 60,
+    }
+    # The finalizer keeps the exit code readable.
+    metadata = {"name": name, "finalizers": ["example.com/keep"]}
+
+    def exit_of(pod: dict[str, Any]) -> Any:
+        return pod["status"]["containerStatuses"][0]["state"].get("terminated")
+
+    async with cluster.run([sys.executable, "-uc", script], image=name, **QUIET):
+        await cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        await cluster.wait(f"pod/{name}")
+        await cluster.until(lambda: cluster.logs(name), timeout=60)
+        await cluster.delete(f"pod/{name}")
+        pod = await cluster.until(lambda: cluster.get(f"pod/{name}"), exit_of, timeout=60)
+    assert exit_of(pod)["exitCode"] == code

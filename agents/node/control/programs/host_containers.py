@@ -8,7 +8,7 @@ program when the kubelet starts the container.  For each run they exchange these
     keeper → node   {"entered": INODE}    its process is in the pod, in this mount namespace
     node → keeper   {"go"}                a fault that comes later will find the process
     keeper → node   {"started"}, then {"stream", "data"} for the log
-    node → keeper   {"signal": NAME}
+    node → keeper   {"signal": NAME, "is_first"}   whether the program counts as process 1
     node → keeper   {"execute": NUMBER, "argv", "env"}, and perhaps {"cancel": NUMBER}
     keeper → node   {"executed": NUMBER, "code", "output"}
     keeper → node   {"exit": CODE}
@@ -233,5 +233,6 @@ class HostContainer(Container):
             self._signal("TERM")
 
     def _signal(self, name: str) -> bool:
-        self._keeper.send(signal=name)
+        shares = self._keeper.worker.pod.obj["spec"].get("shareProcessNamespace")
+        self._keeper.send(signal=name, is_first=bool(self.rule) and not shares)
         return True
