@@ -182,7 +182,8 @@ class ClusterHostPrograms(ClusterPrograms):
 
         With ``image`` and ``container``, it replaces the command of your own manifests' containers,
         as for ``serve``, and the block receives None.  Probes and hooks can run the host's programs
-        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.
+        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.  The container's variables
+        override ``env``; to override one of them, begin ``argv`` with ``"env", "NAME=VALUE"``.
 
         Otherwise, the block receives an ``asyncio.subprocess.Process``, which represents all runs
         of the command: faults restart the command behind it.  It exits with the command's exit code
