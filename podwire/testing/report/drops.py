@@ -13,7 +13,13 @@ from podwire.diagnosis.core.policies.evaluation import is_allowed
 from podwire.diagnosis.core.views.objects import external_addresses, label
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
-from podwire.emulator.kube.client.meta import created_at, key_of, pod_ips
+from podwire.emulator.kube.client.meta import (
+    created_at,
+    is_deleting,
+    key_of,
+    parse_time,
+    pod_ips,
+)
 from podwire.emulator.net.addr import bracketed, format_ip
 from podwire.testing.report.timeline import STARTUP_S
 
@@ -71,6 +77,8 @@ def dropped(observations: Sequence[Observation], scale: Timescale) -> list[str]:
         if is_minor and _is_routine(flow, source, target):
             continue
         cause = past.cause(str(node), flow, source, target)
+        if flow["reason"] == "no_socket" and source.pod:  # not a probe, which comes from the node
+            cause += _termination_note(observations, flow, target)
         merged.setdefault((is_minor, past.path(flow, source, target), cause), []).append(flow)
     lines = []
     for key in sorted(merged, key=lambda key: (key[0], -_packets(merged[key]), key))[:MAX_LINES]:
@@ -88,6 +96,26 @@ def _is_routine(flow: DroppedFlow, *ends: End) -> bool:
     """Whether a system component lost the packets only because it was starting."""
     is_starting = any(each.pod and flow["last"] < created_at(each.pod) + STARTUP_S for each in ends)
     return flow["reason"] == "no_socket" or (is_starting and flow["reason"] != "link_broken")
+
+
+def _termination_note(observations: Sequence[Observation], flow: DroppedFlow, target: End) -> str:
+    """Return a note if the target was terminating when it refused a connection, or else ""."""
+    if not target.pod:
+        return ""
+    # The first one with the drop precedes the cleanup, which may delete the pod in the same second.
+    seen = next(
+        each for each in observations if any(flow in found for found in each.drops.values())
+    )
+    uid = target.pod["metadata"]["uid"]
+    for pod in versions([seen], "Pod"):
+        meta = pod["metadata"]
+        if meta["uid"] != uid or not is_deleting(pod):
+            continue
+        grace_s = meta.get("deletionGracePeriodSeconds") or 0
+        if parse_time(meta["deletionTimestamp"]) - grace_s <= flow["last"]:
+            has_hook = any(dig(each, "lifecycle", "preStop") for each in pod["spec"]["containers"])
+            return f"; the pod was terminating{'' if has_hook else ', and has no preStop hook'}"
+    return ""
 
 
 def _packets(flows: Iterable[DroppedFlow]) -> int:

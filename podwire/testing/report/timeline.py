@@ -82,12 +82,18 @@ def timeline(
     return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
 
 
+def _is_notable(event: Object) -> bool:
+    # Each deletion of a pod has the reason Killing too; only the kubelet's message differs.
+    is_probe_kill = event.get("reason") == "Killing" and " probe" in event.get("message", "")
+    return event.get("type") == "Warning" or event.get("reason") in NOTABLE or is_probe_kill
+
+
 def _events(
     events: Iterable[Object], scale: Timescale, revision: int, teardowns: Mapping[str, Teardown]
 ) -> Iterator[_Entry]:
     start = scale.start
     for event in events:
-        if event.get("type") != "Warning" and event.get("reason") not in NOTABLE:
+        if not _is_notable(event):
             continue
         last = parse_time(event.get("lastTimestamp") or event.get("eventTime"))
         if last < int(start) or int(event["metadata"]["resourceVersion"]) <= revision:

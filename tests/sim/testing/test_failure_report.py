@@ -245,3 +245,45 @@ def test_an_exit_follows_its_fault() -> None:
     steps = ["reset:", "fault:", "exited with code 137", "healed:", "restarted"]
     assert sorted(steps, key=found[TIMELINE].index) == steps
     assert "the Service has no ready endpoints" in found["dropped packets"]
+
+
+def test_a_kill_after_a_failed_probe_is_in_the_timeline_but_a_deletion_is_not() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        probe = {"tcpSocket": {"port": 81}, "failureThreshold": 1}
+        probed = workloads.container(image="nginx", livenessProbe=probe)
+        await cluster.apply([workloads.deployment("web", probed), pod("other", "node-0")])
+        await cluster.wait("pod/other")
+        await cluster.delete("pod/other")
+        await asyncio.sleep(15)
+
+    timeline = report_of(test)[TIMELINE]
+    assert "Killing: Container web failed liveness probe, will be restarted" in timeline
+    assert "pod/other" not in timeline
+
+
+@pytest.mark.parametrize(
+    ("is_deleted", "pre_stop", "note"),
+    [
+        (True, False, "; the pod was terminating, and has no preStop hook"),
+        (True, True, "; the pod was terminating"),
+        (False, False, ""),  # the end of the block deletes it in the second of the refusal
+    ],
+)
+def test_a_refusal_shows_whether_the_pod_was_terminating(
+    is_deleted: bool, pre_stop: bool, note: str
+) -> None:
+    async def idle() -> None:
+        await asyncio.Event().wait()
+
+    async def test(cluster: podwire.Cluster) -> None:
+        with contextlib.suppress(aiohttp.ClientError):
+            async with (
+                cluster.serve(idle, name="idle", pre_stop=int(pre_stop)),
+                cluster.session() as http,
+            ):
+                address = (await cluster.get("pod/idle"))["status"]["podIP"]
+                if is_deleted:
+                    await cluster.delete("pod/idle")
+                await http.get(f"http://{address}/")
+
+    assert report_of(test)["dropped packets"].endswith(f": nothing listens on the port{note}")
