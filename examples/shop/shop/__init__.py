@@ -1,0 +1,1 @@
+"""A shop with a catalog in a file, and carts in PostgreSQL."""
