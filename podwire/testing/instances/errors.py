@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import sys
 import sysconfig
 import traceback
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.installation import EMULATOR, IMPORT_ROOT
 from podwire.testing.instances.imports import is_in_shared_import
+from podwire.testing.instances.installed_paths import installed_paths
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,6 +30,8 @@ LIBRARIES: Final = (
     _PODWIRE,
     "podwire/emulator/",  # in tracebacks, the compiled modules have relative paths
 )
+# Read once, because audit hooks call ``is_installed`` and must not open files.
+_INSTALLED: Final = installed_paths(sys.path)
 _LOOP_FILE: Final = "/asyncio/events.py"
 
 
@@ -86,7 +90,8 @@ class ErrorLog:
 
 def is_installed(filename: str) -> bool:
     """Return whether a source file belongs to an installed package."""
-    return "/site-packages/" in filename or "/dist-packages/" in filename
+    is_in_site = "/site-packages/" in filename or "/dist-packages/" in filename
+    return is_in_site or filename.startswith(_INSTALLED)
 
 
 def is_users(filename: str) -> bool:
