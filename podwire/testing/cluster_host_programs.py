@@ -26,7 +26,8 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.processes import RealTime
 from podwire.testing.blocks import block, check_switches
 from podwire.testing.cluster_objects import TIMEOUT_S
-from podwire.testing.cluster_programs import DEFAULT_NAMESPACE, ClusterPrograms
+from podwire.testing.cluster_programs import DEFAULT_NAMESPACE
+from podwire.testing.cluster_served_programs import ClusterServedPrograms
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
 from podwire.testing.observer import shared_directories
@@ -95,7 +96,7 @@ def _checked_commands(
     return commands
 
 
-class ClusterHostPrograms(ClusterPrograms):
+class ClusterHostPrograms(ClusterServedPrograms):
     """Host commands that run as pods."""
 
     @overload

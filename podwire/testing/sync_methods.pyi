@@ -331,6 +331,22 @@ class SyncMethods:
     ) -> AbstractContextManager[Chaos]:
         """Inject random, overlapping faults during a ``with`` block.  See ``Cluster.chaos``."""
 
+    def call[T](
+        self,
+        function: Callable[..., Awaitable[T]],
+        *args: Any,
+        pod: str = "",
+        node: str = "",
+        namespace: str = "default",
+        service_account: str = "",
+        may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
+        allow_programs: Sequence[str] = (),
+    ) -> T:
+        """Run a coroutine function once inside a pod, and return its result.  See ``Cluster.call``."""
+
+    def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
+        """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
+
     def serve(
         self,
         program: Program,
@@ -354,22 +370,6 @@ class SyncMethods:
         separate: Sequence[str] = (),
     ) -> AbstractContextManager[None]:
         """Run Python code as a pod, usually behind a Service, during a ``with`` block.  See ``Cluster.serve``."""
-
-    def call[T](
-        self,
-        function: Callable[..., Awaitable[T]],
-        *args: Any,
-        pod: str = "",
-        node: str = "",
-        namespace: str = "default",
-        service_account: str = "",
-        may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
-        allow_programs: Sequence[str] = (),
-    ) -> T:
-        """Run a coroutine function once inside a pod, and return its result.  See ``Cluster.call``."""
-
-    def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
-        """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
 
     @overload
     def run(
