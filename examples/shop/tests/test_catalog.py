@@ -17,10 +17,13 @@ async def browse(http):
 async def test_a_rollout_loses_no_request(cluster, http):
     await cluster.rollout_restart("deployment/web")
     rollout = asyncio.create_task(cluster.wait("deployment/web"))
-    while not rollout.done():
-        await browse(http)
-        await asyncio.sleep(0.02)
-    await rollout
+    try:
+        while not rollout.done():
+            await browse(http)
+            await asyncio.sleep(0.02)
+        await rollout
+    finally:
+        rollout.cancel()
 
 
 async def test_an_outage_of_the_database_restarts_no_server(cluster, http):
