@@ -38,7 +38,7 @@ _UNUSED: Final = re.compile(
     r"|^podwire/agents/(apiserver/upstream|node/terminal)/"
     # Real programs and images.
     r"|^podwire/agents/kubelet/(core/mounts|program_streams|real_containers|volume_directories)\."
-    r"|^podwire/cluster/client/probe_commands\."
+    r"|^podwire/(cluster/client/probe_commands|emulator/host/linux/first_process)\."
     r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
     r"|^podwire/emulator/host/linux/(pause|program_output|route_import|router_link)\."
     r"|^podwire/emulator/host/linux/runner(_client)?\."
