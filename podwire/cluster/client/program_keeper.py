@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cluster.client.pod_namespace import Connection, join_pod, joined_by
 from podwire.cluster.client.probe_commands import ProbeCommands
+from podwire.cluster.client.program_coverage import redirect_coverage
 from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.base.errors import PodwireError
@@ -55,8 +56,6 @@ ASK_TIMEOUT_S: Final = 1.0
 RESTART_PAUSE_S: Final = 1.0
 # How long a terminated keeper waits for its node, which may hang.
 FAREWELL_S: Final = 1.0
-# Where a program that replaces an image can write to the directory of coverage.py's data.
-COVERAGE: Final = "/.podwire-coverage"
 EXIT_KILLED: Final = 128 + signal.SIGKILL
 # Never restarted: not found, not executable, or terminated on purpose.
 FINAL: Final = (NOT_EXECUTABLE, NOT_FOUND, 128 + signal.SIGINT, 128 + signal.SIGTERM)
@@ -256,12 +255,7 @@ class Keeper:
     def _run_program(self, start: Mapping[str, Any], output: Output) -> None:
         near, far = socket.socketpair()
         env = {**self._env, **start["env"]}
-        reported = start["mounts"]
-        if reported and (data_file := env.get("COVERAGE_FILE")):
-            directory, name = os.path.split(os.path.abspath(data_file))
-            os.makedirs(directory, exist_ok=True)
-            reported = [*reported, (COVERAGE, directory, False)]
-            env["COVERAGE_FILE"] = f"{COVERAGE}/{name}"
+        reported = start["mounts"] and [*start["mounts"], *redirect_coverage(env)]
         place = self._place._replace(
             account=start["account"], mounts=mounts_on_host(reported, self._pod.shared)
         )

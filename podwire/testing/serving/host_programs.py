@@ -7,9 +7,9 @@ import contextlib
 import json
 import os
 import shutil
-import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.cluster.client.program_coverage import DATA_FILE, current_data_file
 from podwire.cluster.client.program_pods import CLIENT_VARIABLES, service_for
 from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -119,8 +119,8 @@ async def kept(
         for name, value in given.items()
         if name not in CLIENT_VARIABLES or value != os.environ.get(name)
     }
-    if pod.rule and (data_file := _coverage_file()):  # the keeper makes its directory writable
-        options["env"].setdefault("COVERAGE_FILE", data_file)
+    if pod.rule and (data_file := current_data_file()):  # the keeper makes its directory writable
+        options["env"].setdefault(DATA_FILE, data_file)
     words = (os.fspath(home()), json.dumps(pod), json.dumps(restarts), str(run_log), *argv)
     process = await asyncio.create_subprocess_exec(*python_command(*KEEPER, *words), **options)
     try:
@@ -133,13 +133,6 @@ async def kept(
         if not (await asyncio.wait({ended}, timeout=GRACE_S))[0]:
             process.kill()
             await ended
-
-
-def _coverage_file() -> str:
-    """Return the data file of coverage.py, if that measures the test."""
-    measuring = getattr(sys.modules.get("coverage"), "Coverage", None)
-    current = None if measuring is None else measuring.current()
-    return "" if current is None else os.path.abspath(current.get_option("run:data_file"))
 
 
 async def until_addressed(client: RestClient, pod: Pod) -> None:

@@ -52,7 +52,7 @@ def _on_host(instance: Instance, path: Any, *, is_change: bool = False) -> Any:
 def _path_of_copy(instance: Instance, path: str, text: str) -> str:
     """Return the path of the instance's copy of a file; the first call creates that copy."""
     if path not in instance.file_copies:
-        file = outside_pods().run(tempfile.TemporaryFile, buffering=0)
+        file = outside_pods().run(lambda: tempfile.TemporaryFile(buffering=0))  # noqa: SIM115
         instance.sockets[file] = file.close
         file.write(text.encode())
         instance.file_copies.setdefault(path, file)  # other threads see it only when it is complete

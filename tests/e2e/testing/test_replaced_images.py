@@ -9,6 +9,7 @@ from asyncio.subprocess import DEVNULL
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import coverage
 import pytest
 from aiohttp import web
 
@@ -52,7 +53,7 @@ def append(path):
     except OSError as error:
         return errno.errorcode[error.errno]
     return open(path).read()
-seen = [append(path) for path in [*sys.argv[1:], os.environ["COVERAGE_FILE"]]]
+seen = [append(path) for path in sys.argv[1:]]
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
@@ -124,30 +125,42 @@ async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
     (project / "orders").write_text("image ")
     private = ["/podwire-state/a", f"/tmp/podwire-test-{os.getpid()}"]
     argv = [sys.executable, "-c", WRITER, "orders", *private, str(tmp_path / "results")]
-    env = {**os.environ, "COVERAGE_FILE": str(project / "measured")}
     hardened = server(
         "writer",
         volumeMounts=[{"name": "tmp", "mountPath": "/tmp"}],
         securityContext={"readOnlyRootFilesystem": True},
     )
-    async with cluster.run(
-        argv, image="writer", allow_programs=["cat"], cwd=project, env=env, **QUIET
-    ):
+    async with cluster.run(argv, image="writer", allow_programs=["cat"], cwd=project, **QUIET):
         await cluster.apply([deployment("plain", server("writer")), service("plain")])
         await cluster.wait("deployment/plain")
-        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x", "x"]
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x"]
         async with cluster.crash("deployment/plain"):
             pass
         await cluster.wait("deployment/plain")
-        assert await fetch(cluster, "plain") == ["image x", "x", "x", "xx", "xx"]
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "xx"]
         seen = await cluster.exec("deployment/plain", "cat", "orders", *private, check=True)
         assert seen.stdout == "image xxx"
         manifest = deployment("hardened", hardened, volumes=[{"name": "tmp", "emptyDir": {}}])
         await cluster.apply([manifest, service("hardened")])
         await cluster.wait("deployment/hardened")
-        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "xxx", "xxx"]
+        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "xxx"]
     assert (project / "orders").read_text() == "image "
     assert not any(map(os.path.exists, private))
+
+
+async def test_coverage_is_measured_under_a_read_only_root(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (script := tmp_path / "task.py").write_text("done = True")
+    measuring = coverage.Coverage(tmp_path / "data", config_file=False, include=str(script))
+    measuring.set_option("run:parallel", True)  # the keeper is measured too
+    env = {**os.environ, "COVERAGE_PROCESS_CONFIG": measuring.config.serialize()}
+    hardened = container(image="measured", securityContext={"readOnlyRootFilesystem": True})
+    async with cluster.run([sys.executable, "task.py"], image="measured", cwd=tmp_path, env=env):
+        await cluster.apply(job("measured", hardened))
+        await cluster.wait("job/measured")
+    measuring.combine()
+    assert measuring.get_data().lines(str(script)) == [1]
 
 
 async def test_chaos_ends_when_a_host_program_listens_again(
@@ -156,14 +169,13 @@ async def test_chaos_ends_when_a_host_program_listens_again(
     # It starts slowly the second time, and its pod has no probe.
     script = 'test -e "$1" && sleep 2; touch "$1"; exec "$0" -c "$2"'
     argv = ["sh", "-c", script, sys.executable, str(tmp_path / "started"), WRITER]
-    env = {**os.environ, "COVERAGE_FILE": str(tmp_path / "measured")}
-    async with cluster.run(argv, image="slow", env=env, **QUIET):
+    async with cluster.run(argv, image="slow", **QUIET):
         await cluster.apply([deployment("slow", server("slow")), service("slow")])
         await cluster.wait("deployment/slow")
         options: dict[str, Any] = {"faults": "crash", "seed": 1, "max_duration": 1}
         async with cluster.chaos(targets="deployment/slow", **options) as chaos:
             await cluster.until(lambda: chaos.schedule)
-        assert len(*await fetch(cluster, "slow")) > 1
+        assert await fetch(cluster, "slow") == []
 
 
 async def test_the_exit_of_a_host_program_ends_its_job(cluster: Cluster) -> None:

@@ -39,6 +39,7 @@ _UNUSED: Final = re.compile(
     # Real programs and images.
     r"|^podwire/agents/kubelet/(core/mounts|program_streams|real_containers|volume_directories)\."
     r"|^podwire/(cluster/client/probe_commands|emulator/host/linux/first_process)\."
+    r"|^podwire/cluster/client/program_coverage\."
     r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
     r"|^podwire/emulator/host/linux/(layers|overlays|pause|program|program_output)\."
     r"|^podwire/emulator/host/(mounts|linux/(route_import|router_link|runner(_client)?))\."
