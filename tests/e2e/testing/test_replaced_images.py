@@ -144,7 +144,7 @@ async def test_served_code_shares_a_pod_with_other_containers(cluster: Cluster) 
 @pytest.mark.parametrize(
     ("name", "setup", "shares", "code"),
     [
-        ("deaf", "", False, 137),
+        ("unhandled", "", False, 137),
         ("shared", "", True, 143),
         (
             "waiting",
