@@ -19,6 +19,7 @@ spec:
           readinessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: http}
           # Keep serving until all nodes have removed the pod from the Service.
