@@ -58,7 +58,7 @@ class PodWorker:
     def __init__(self, node: NodeRuntime, pod: PodSpec, record: PodRecord) -> None:
         self.pod = pod
         self.record = record
-        self._sandbox = PodSandbox(node, record, self._event)
+        self._sandbox = PodSandbox(node, pod, record, self._event)
         self.containers: dict[str, Container] = {}
         self.logs = PodLogs(node.pod_logs(pod), node.role.clock)
         self._node = node
@@ -162,7 +162,7 @@ class PodWorker:
             self.end_backoff(name)
 
     def mounts_of(self, container: Container) -> list[tuple[str, str, bool]]:
-        """Return the volumes that a container's program sees on the host."""
+        """Return the mounts that a container's program sees on the host."""
         return mounts_of(container, self.pod.uid, self._node) if container.rule else []
 
     def update(self, pod: PodSpec) -> None:

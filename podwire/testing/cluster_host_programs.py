@@ -26,9 +26,11 @@ from podwire.testing.advice import advised, state_of_pods
 from podwire.testing.backends.processes import RealTime
 from podwire.testing.blocks import block, check_switches
 from podwire.testing.cluster_objects import TIMEOUT_S
-from podwire.testing.cluster_programs import DEFAULT_NAMESPACE, ClusterPrograms
+from podwire.testing.cluster_programs import DEFAULT_NAMESPACE
+from podwire.testing.cluster_served_programs import ClusterServedPrograms
 from podwire.testing.instances.verdict import Expected
 from podwire.testing.known_exits import ObservedProcess
+from podwire.testing.observer import shared_directories
 from podwire.testing.serving import host_programs
 from podwire.testing.serving.calls import bind_call
 from podwire.testing.serving.followed_containers import FollowedContainers
@@ -94,7 +96,7 @@ def _checked_commands(
     return commands
 
 
-class ClusterHostPrograms(ClusterPrograms):
+class ClusterHostPrograms(ClusterServedPrograms):
     """Host commands that run as pods."""
 
     @overload
@@ -182,7 +184,8 @@ class ClusterHostPrograms(ClusterPrograms):
 
         With ``image`` and ``container``, it replaces the command of your own manifests' containers,
         as for ``serve``, and the block receives None.  Probes and hooks can run the host's programs
-        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.
+        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.  The container's variables
+        override ``env``; to override one of them, begin ``argv`` with ``"env", "NAME=VALUE"``.
 
         Otherwise, the block receives an ``asyncio.subprocess.Process``, which represents all runs
         of the command: faults restart the command behind it.  It exits with the command's exit code
@@ -294,6 +297,7 @@ class ClusterHostPrograms(ClusterPrograms):
                 container=container,
                 rule=block.rule.name,
                 programs=allowed,
+                shared=shared_directories(),
             )
             place = namespace, name, pod["spec"]["nodeName"], container
             network = self._machines.network(self._api.client, *place)

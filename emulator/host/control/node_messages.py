@@ -325,7 +325,7 @@ class ContainerEnvironment(TypedDict):
     # The files of its service account by name, and its resolv.conf and hosts file by path.
     account: dict[str, str]
     resolver_files: dict[str, str]
-    # The fields of a ``Mount`` for each volume.
+    # The fields of a ``Mount`` for the root and each volume, if the program replaces an image.
     mounts: list[tuple[str, str, bool]]
 
 
@@ -352,6 +352,8 @@ class TcpEnd(TypedDict):
     is_far: bool
     # Its connection has been reset silently.
     is_blackholed: bool
+    # It waits for the last ACK of the handshake, which its client may consider complete.
+    is_half_open: bool
 
 
 class TcpEnds(TypedDict):

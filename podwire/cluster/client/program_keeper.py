@@ -20,10 +20,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.cluster.client.pod_namespace import Connection, join_pod, joined_by
 from podwire.cluster.client.probe_commands import ProbeCommands
+from podwire.cluster.client.program_coverage import redirect_coverage
 from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux import calls, freezer
+from podwire.emulator.host.linux.first_process import first_process_ignores
 from podwire.emulator.host.linux.program import (
     FORWARDED,
     GRACE_MS,
@@ -253,8 +255,9 @@ class Keeper:
     def _run_program(self, start: Mapping[str, Any], output: Output) -> None:
         near, far = socket.socketpair()
         env = {**self._env, **start["env"]}
+        reported = start["mounts"] and [*start["mounts"], *redirect_coverage(env)]
         place = self._place._replace(
-            account=start["account"], mounts=mounts_on_host(start["mounts"])
+            account=start["account"], mounts=mounts_on_host(reported, self._pod.shared)
         )
 
         def until_allowed() -> None:
@@ -288,8 +291,9 @@ class Keeper:
                     failure += more
             if not failure:
                 self._connection.send(started=True)
+                beside = place._replace(mount_namespace=mounts)
                 self._until_exit(
-                    child, ProbeCommands(self._connection, place, env, self._pod.programs)
+                    child, ProbeCommands(self._connection, beside, env, self._pod.programs)
                 )
         finally:
             self._child = 0
@@ -323,7 +327,9 @@ class Keeper:
                     continue
                 commands.handle(message := self._read())
                 name = message.get("signal", "0")
-                self._signal(int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0))
+                number = int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0)
+                if not (message.get("is_first") and first_process_ignores(child, number)):
+                    self._signal(number)
         except _LostError:
             self._signal(signal.SIGHUP)
             self._signal(signal.SIGCONT)

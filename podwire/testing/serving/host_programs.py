@@ -9,6 +9,7 @@ import os
 import shutil
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.cluster.client.program_coverage import DATA_FILE, current_data_file
 from podwire.cluster.client.program_pods import CLIENT_VARIABLES, service_for
 from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -118,6 +119,8 @@ async def kept(
         for name, value in given.items()
         if name not in CLIENT_VARIABLES or value != os.environ.get(name)
     }
+    if pod.rule and (data_file := current_data_file()):  # the keeper makes its directory writable
+        options["env"].setdefault(DATA_FILE, data_file)
     words = (os.fspath(home()), json.dumps(pod), json.dumps(restarts), str(run_log), *argv)
     process = await asyncio.create_subprocess_exec(*python_command(*KEEPER, *words), **options)
     try:

@@ -9,6 +9,7 @@ from asyncio.subprocess import DEVNULL
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import coverage
 import pytest
 from aiohttp import web
 
@@ -39,6 +40,25 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(json.dumps([*seen, open("/podwire-data/notes").read().split()]).encode())
 signal.signal(signal.SIGTERM, stop)
 note(sys.argv[1])
+http.server.HTTPServer(("", 8000), Handler).serve_forever()
+"""
+# Appends to each file, and serves what the files then contain.
+WRITER = """
+import errno, http.server, json, os, sys
+def append(path):
+    try:
+        os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
+        with open(path, "a") as file:
+            file.write("x")
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return open(path).read()
+seen = [append(path) for path in sys.argv[1:]]
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(seen).encode())
 http.server.HTTPServer(("", 8000), Handler).serve_forever()
 """
 
@@ -98,6 +118,66 @@ async def test_host_programs_follow_a_deployment(cluster: Cluster) -> None:
     assert not os.path.exists("/podwire-data")  # noqa: ASYNC240
 
 
+async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (project / "orders").write_text("image ")
+    private = ["/podwire-state/a", f"/tmp/podwire-test-{os.getpid()}"]
+    argv = [sys.executable, "-c", WRITER, "orders", *private, str(tmp_path / "results")]
+    hardened = server(
+        "writer",
+        volumeMounts=[{"name": "tmp", "mountPath": "/tmp"}],
+        securityContext={"readOnlyRootFilesystem": True},
+    )
+    async with cluster.run(argv, image="writer", allow_programs=["cat"], cwd=project, **QUIET):
+        await cluster.apply([deployment("plain", server("writer")), service("plain")])
+        await cluster.wait("deployment/plain")
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x"]
+        async with cluster.crash("deployment/plain"):
+            pass
+        await cluster.wait("deployment/plain")
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "xx"]
+        seen = await cluster.exec("deployment/plain", "cat", "orders", *private, check=True)
+        assert seen.stdout == "image xxx"
+        manifest = deployment("hardened", hardened, volumes=[{"name": "tmp", "emptyDir": {}}])
+        await cluster.apply([manifest, service("hardened")])
+        await cluster.wait("deployment/hardened")
+        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "xxx"]
+    assert (project / "orders").read_text() == "image "
+    assert not any(map(os.path.exists, private))
+
+
+async def test_coverage_is_measured_under_a_read_only_root(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (script := tmp_path / "task.py").write_text("done = True")
+    measuring = coverage.Coverage(tmp_path / "data", config_file=False, include=str(script))
+    measuring.set_option("run:parallel", True)  # the keeper is measured too
+    env = {**os.environ, "COVERAGE_PROCESS_CONFIG": measuring.config.serialize()}
+    hardened = container(image="measured", securityContext={"readOnlyRootFilesystem": True})
+    async with cluster.run([sys.executable, "task.py"], image="measured", cwd=tmp_path, env=env):
+        await cluster.apply(job("measured", hardened))
+        await cluster.wait("job/measured")
+    measuring.combine()
+    assert measuring.get_data().lines(str(script)) == [1]
+
+
+async def test_chaos_ends_when_a_host_program_listens_again(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    # It starts slowly the second time, and its pod has no probe.
+    script = 'test -e "$1" && sleep 2; touch "$1"; exec "$0" -c "$2"'
+    argv = ["sh", "-c", script, sys.executable, str(tmp_path / "started"), WRITER]
+    async with cluster.run(argv, image="slow", **QUIET):
+        await cluster.apply([deployment("slow", server("slow")), service("slow")])
+        await cluster.wait("deployment/slow")
+        options: dict[str, Any] = {"faults": "crash", "seed": 1, "max_duration": 1}
+        async with cluster.chaos(targets="deployment/slow", **options) as chaos:
+            await cluster.until(lambda: chaos.schedule)
+        assert await fetch(cluster, "slow") == []
+
+
 async def test_the_exit_of_a_host_program_ends_its_job(cluster: Cluster) -> None:
     def exiting(name: str, code: int) -> dict[str, Any]:
         return job(name, container(image="task", env=[{"name": "CODE", "value": str(code)}]))
@@ -138,3 +218,43 @@ async def test_served_code_shares_a_pod_with_other_containers(cluster: Cluster) 
     async with cluster.serve(create, image="till"):
         await cluster.wait("deployment/till")
         assert await fetch(cluster, "till") == ["real", "7"]
+
+
+@pytest.mark.filterwarnings("ignore:.*shareProcessNamespace is not emulated")
+@pytest.mark.parametrize(
+    ("name", "setup", "shares", "code"),
+    [
+        ("unhandled", "", False, 137),
+        ("shared", "", True, 143),
+        (
+            "waiting",
+            "signal.pthread_sigmask(signal.SIG_BLOCK, [15]); rest = signal.sigwait",
+            False,
+            0,
+        ),
+    ],
+    ids=["no-handler", "shared-namespace", "sigwait"],
+)
+async def test_a_host_program_gets_sigterm_as_process_1(
+    cluster: Cluster, name: str, setup: str, shares: bool, code: int
+) -> None:
+    script = f"import signal\nrest = lambda _: signal.pause()\n{setup}\nprint('up')\nrest([15])"
+    spec = {
+        "containers": [container(image=name)],
+        "restartPolicy": "Never",
+        "shareProcessNamespace": shares,
+        "terminationGracePeriodSeconds": 2 if code == 137 else 60,
+    }
+    # The finalizer keeps the exit code readable.
+    metadata = {"name": name, "finalizers": ["example.com/keep"]}
+
+    def exit_of(pod: dict[str, Any]) -> Any:
+        return pod["status"]["containerStatuses"][0]["state"].get("terminated")
+
+    async with cluster.run([sys.executable, "-uc", script], image=name, **QUIET):
+        await cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        await cluster.wait(f"pod/{name}")
+        await cluster.until(lambda: cluster.logs(name), timeout=60)
+        await cluster.delete(f"pod/{name}")
+        pod = await cluster.until(lambda: cluster.get(f"pod/{name}"), exit_of, timeout=60)
+    assert exit_of(pod)["exitCode"] == code
