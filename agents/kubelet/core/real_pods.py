@@ -122,6 +122,8 @@ def host_directory(path: str, allowed: Iterable[str]) -> tuple[str, str]:
 def why_not_started(word: str, errno: int, text: str) -> str:
     """containerd's words for a program that could not be started."""
     if errno == ENOENT and text.startswith(f"{word}: "):
+        if "/" in word:
+            return start_failed(word, f"stat {word}: no such file or directory")
         return start_failed(word)
     return (
         "failed to create containerd task: failed to create shim task: OCI runtime create failed: "

@@ -94,6 +94,8 @@ def test_host_paths_are_below_an_allowed_folder() -> None:
 def test_a_missing_program_gives_the_runc_message() -> None:
     text = why_not_started("x", 2, "x: No such file or directory")
     assert text.endswith('exec: "x": executable file not found in $PATH: unknown')
+    text = why_not_started("./x", 2, "./x: No such file or directory")
+    assert text.endswith('exec: "./x": stat ./x: no such file or directory: unknown')
     assert why_not_started("x", 13, "x: Permission denied").endswith(
         "x: Permission denied: unknown"
     )
