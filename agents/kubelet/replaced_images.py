@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import posixpath
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.empty_dirs import PODS
@@ -14,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec
     from podwire.agents.kubelet.node_runtime import NodeRuntime
+    from podwire.emulator.host.control.node_messages import MountFields
 
 DIGEST: Final = "sha256:" + b"podwire program".hex().ljust(64, "0")
 # Probes and hooks need commands, and nothing tells which ones the replaced image has.  The name
@@ -44,12 +47,13 @@ def variables_of(container: Container) -> dict[str, str]:
     return {name: text for name, text in container.env.items() if name not in of_host}
 
 
-def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[tuple[str, str, bool]]:
+def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[MountFields]:
     """Return the fields of a ``Mount`` for the root and each volume, and put these on disk."""
     # Most nodes never need it, and a browser lacks the modules that it imports.
     from podwire.agents.kubelet.volume_directories import directory_of
 
-    root, found = node.config.state_dir, [("/", "", container.spec.read_only_root)]
+    root, found = node.config.state_dir, [("/", "", container.spec.read_only_root, "")]
+    working = PurePosixPath(posixpath.normpath(container.spec.working_dir))
     for number, (path, volume, sub_path, is_read_only) in enumerate(container.files.mounts()):
         if path == ACCOUNT:
             continue  # every outside program gets these files
@@ -60,5 +64,8 @@ def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[tuple[s
         else:
             new = root / PODS / uid / "copies" / f"{container.container_id[:24]}-{number}"
             folder = directory_of(volume, new, node.containers.remove)
-        found.append((path, str(folder / sub_path.lstrip("/")), is_read_only))
+        source, has_working = folder / sub_path.lstrip("/"), working.is_relative_to(path)
+        if has_working and not is_read_only:
+            (source / working.relative_to(path)).mkdir(parents=True, exist_ok=True)
+        found.append((path, str(source), is_read_only, str(working) if has_working else ""))
     return found

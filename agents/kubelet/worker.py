@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import ContainerSpec, HookSpec, PodSpec
     from podwire.agents.kubelet.node_runtime import NodeRuntime
     from podwire.agents.kubelet.sandbox import Sandbox
+    from podwire.emulator.host.control.node_messages import MountFields
 
 
 # The grace period of a pod that is evicted for its volumes (immediateEvictionGracePeriodSeconds).
@@ -161,7 +162,7 @@ class PodWorker:
         else:
             self.end_backoff(name)
 
-    def mounts_of(self, container: Container) -> list[tuple[str, str, bool]]:
+    def mounts_of(self, container: Container) -> list[MountFields]:
         """Return the mounts that a container's program sees on the host."""
         return mounts_of(container, self.pod.uid, self._node) if container.rule else []
 

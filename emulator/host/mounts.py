@@ -31,6 +31,8 @@ class Mount(NamedTuple):
     is_read_only: bool
     # Whether the host's files at ``path`` must stay visible.
     shows_host: bool = False
+    # The container's ``workingDir``, if that is in this volume.
+    working_dir: str = ""
 
     @property
     def is_of_host(self) -> bool:
@@ -46,6 +48,13 @@ def is_within(path: str, directory: str) -> bool:
 def mount_of(mounts: Sequence[Mount], path: str) -> Mount:
     """Return the innermost of the mounts of ``mounts_on_host`` that has a path."""
     return next(each for each in reversed(mounts) if is_within(path, each.path))
+
+
+def working_directory_in(mounts: Sequence[Mount]) -> str:
+    """Return a ``workingDir`` in a volume; "" if the host's working directory stands for it."""
+    return next(
+        (each.working_dir for each in mounts if each.working_dir and not each.shows_host), ""
+    )
 
 
 def temporary_directories() -> list[str]:
@@ -77,8 +86,8 @@ def mounts_on_host(reported: Iterable[Sequence[Any]], shared: Sequence[str]) -> 
     temporary, working = temporary_directories(), os.getcwd()
     needed = [*needed_directories(), *temporary]
     mounts = {
-        path: Mount(path, source, is_read_only, any(is_within(each, path) for each in needed))
-        for path, source, is_read_only in reported
+        path: Mount(path, source, is_read_only, any(is_within(each, path) for each in needed), cwd)
+        for path, source, is_read_only, cwd in reported
     }
     if not mounts:
         return []

@@ -317,6 +317,10 @@ class FollowedContainer(TypedDict):
     rule: str
 
 
+# The path, source, ``is_read_only`` and ``working_dir`` of a ``Mount``.
+MountFields = tuple[str, str, bool, str]
+
+
 class ContainerEnvironment(TypedDict):
     """What a container provides to a program that runs outside the node."""
 
@@ -326,7 +330,7 @@ class ContainerEnvironment(TypedDict):
     account: dict[str, str]
     resolver_files: dict[str, str]
     # The fields of a ``Mount`` for the root and each volume, if the program replaces an image.
-    mounts: list[tuple[str, str, bool]]
+    mounts: list[MountFields]
 
 
 class ContainerReport(TypedDict):

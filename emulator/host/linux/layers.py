@@ -24,6 +24,7 @@ from podwire.emulator.host.mounts import (
     mount_of,
     needed_directories,
     temporary_directories,
+    working_directory_in,
 )
 
 if TYPE_CHECKING:
@@ -36,13 +37,16 @@ MAX_LAYER_BYTES: Final = 2 << 30
 MAX_DEPTH: Final = 3
 # Of the entries of a temporary directory that the program shares with the test.
 MAX_SHARED: Final = 100
+# The size of /dev/shm under containerd.
+MAX_SHARED_MEMORY_BYTES: Final = 64 << 20
+_SHARED_MEMORY: Final = "/dev/shm"
 _STAGE: Final = "/.podwire-layer"
 
 
 @contextlib.contextmanager
 def container_root(mounts: Sequence[Mount]) -> Generator[None]:
     """Set up the mounts of ``mounts_on_host``; the block can still add files to the root."""
-    working_directory = os.getcwd()
+    working_directory = working_directory_in(mounts) or os.getcwd()
     mounts = _with_temporary_files(mounts)
     # One mount may hide the source of another.
     sources = {}
@@ -53,6 +57,8 @@ def container_root(mounts: Sequence[Mount]) -> Generator[None]:
     points = _mount_points()
     _protect(points)
     overlays.cover(ROOT)
+    if os.path.isdir(_SHARED_MEMORY):
+        calls.mount("shm", _SHARED_MEMORY, "tmpfs", options=f"size={MAX_SHARED_MEMORY_BYTES}")
     with _Layer(points) as layer:
         layer.add_below(ROOT)
         for mount in [each for each in sources if each.source == LAYER]:

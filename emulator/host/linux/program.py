@@ -16,6 +16,7 @@ import sys
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from podwire.emulator.host.linux import calls, layers, overlays
+from podwire.emulator.host.mounts import working_directory_in
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -215,7 +216,7 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
     if place.mount_namespace is None:
         _mount_files(place, env)
     else:
-        working_directory = os.getcwd()
+        working_directory = working_directory_in(place.mounts) or os.getcwd()
         calls.setns(place.mount_namespace, calls.NEWNS)
         os.chdir(working_directory)
     if not is_root and not place.is_administrator:

@@ -25,7 +25,7 @@ def current_data_file() -> str:
     return "" if current is None else os.path.abspath(current.get_option("run:data_file"))
 
 
-def redirect_coverage(env: dict[str, str]) -> list[tuple[str, str, bool]]:
+def redirect_coverage(env: dict[str, str]) -> list[tuple[str, str, bool, str]]:
     """Change a program's variables, and return the fields of the ``Mount`` that they need."""
     settings = json.loads(base64.b64decode(env[_CONFIGURATION])) if _CONFIGURATION in env else {}
     if not (data_file := settings.get("data_file") or env.get(DATA_FILE)):
@@ -36,4 +36,4 @@ def redirect_coverage(env: dict[str, str]) -> list[tuple[str, str, bool]]:
     if settings:
         text = json.dumps(settings | {"data_file": env[DATA_FILE]})
         env[_CONFIGURATION] = base64.b64encode(text.encode()).decode()
-    return [(DIRECTORY, directory, False)]
+    return [(DIRECTORY, directory, False, "")]

@@ -41,18 +41,18 @@ def listen(events: Iterable[str], listener: Listener) -> None:
         _LISTENERS[event] = (*_LISTENERS.get(event, ()), listener)
 
 
-def absolute(path: Any, directory: int = -1) -> str:
+def absolute(path: Any, directory: int = -1, working: str = "") -> str:
     """Return the path that a call means by a descriptor, or by a path and its ``dir_fd``."""
     if isinstance(path, int):
         return open_path(path)
-    start = open_path(directory) if directory >= 0 else ""
+    start = open_path(directory) if directory >= 0 else working
     return os.path.abspath(os.path.join(start, os.fsdecode(path)))
 
 
-def changed_paths(event: str, args: tuple[Any, ...]) -> list[str]:
+def changed_paths(event: str, args: tuple[Any, ...], working: str = "") -> list[str]:
     """Return the absolute paths that ``os.rename`` or an event of ``CHANGES`` changes."""
     places = ((0, 2), (1, 3)) if event == "os.rename" else (CHANGES[event],)
-    return [absolute(args[path], -1 if start is None else args[start]) for path, start in places]
+    return [absolute(args[path], -1 if at is None else args[at], working) for path, at in places]
 
 
 def _dispatch(

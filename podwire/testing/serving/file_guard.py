@@ -12,7 +12,7 @@ import os
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
-from podwire.emulator.host.mounts import LAYER
+from podwire.emulator.host.mounts import LAYER, working_directory_in
 from podwire.testing.instances.instance import CURRENT, outside_pods
 from podwire.testing.serving import audit
 from podwire.testing.serving.callers import served_frames
@@ -48,9 +48,12 @@ def _check(
     if instance is None or not instance.mounts:
         return
     if (file := outside_pods().run(check, instance, event, args)) is not None:
-        where = "the container's writable layer" if file.mount.source == LAYER else "a volume"
+        where = "the image or its writable layer" if file.mount.source == LAYER else "a volume"
         what = f"{'io.FileIO' if event == 'open' else event}() on {file.path}, which is in {where}"
-        advice = "only open, read and write files, and create directories with exist_ok=True"
+        advice = (
+            "only open, read and write files, create directories with exist_ok=True, and delete "
+            "the program's own files with missing_ok=True"
+        )
         raise rejected(instance, what, advice)
 
 
@@ -78,7 +81,7 @@ def _check_open(instance: Instance, _event: str, args: tuple[Any, ...]) -> File 
 def _check_change(instance: Instance, event: str, args: tuple[Any, ...]) -> File | None:
     if isinstance(args[0], int):  # its file was checked when it was opened
         return None
-    for path in audit.changed_paths(event, args):
+    for path in audit.changed_paths(event, args, working_directory_in(instance.mounts)):
         if (file := find(instance, path)) is None or file.stays_on_host():
             continue
         exists = os.path.lexists(file.visible())
@@ -91,6 +94,9 @@ def _check_change(instance: Instance, event: str, args: tuple[Any, ...]) -> File
             with contextlib.suppress(FileExistsError):
                 os.mkdir(file.prepare(), args[1])
             raise linux.error(linux.EEXIST, path=path)
+        if event == "os.utime" and _caller_has("exist_ok"):
+            os.utime(file.prepare())
+            raise linux.error(linux.EPERM, path=path)  # ``Path.touch`` then only opens the file
         is_of_image = file.mount.shows_host and os.path.lexists(path)
         if event == "os.remove" and _caller_has("missing_ok") and not is_of_image:
             os.remove(file.own)

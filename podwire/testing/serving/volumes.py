@@ -25,6 +25,7 @@ from podwire.emulator.host.mounts import (
     mount_of,
     mounts_on_host,
     temporary_directories,
+    working_directory_in,
 )
 from podwire.testing.instances.imports import is_in_shared_import
 from podwire.testing.instances.instance import State, outside_pods
@@ -146,7 +147,8 @@ def find(instance: Instance, path: Any) -> File | None:
     """Return None for a path that the container shares with the host, and any other argument."""
     if not instance.mounts or not isinstance(path, str | bytes | PurePath) or not os.fspath(path):
         return None
-    absolute = os.path.abspath(os.fsdecode(path))
+    start = working_directory_in(instance.mounts)
+    absolute = os.path.abspath(os.path.join(start, os.fsdecode(path)))
     mount = mount_of(instance.mounts, absolute)
     return None if mount.is_of_host else File(instance, absolute, mount)
 
@@ -155,6 +157,8 @@ def redirected(instance: Instance, path: Any, *, is_change: bool = False) -> Any
     """Return the argument with which a call reaches the container's file; raises OSError."""
     if (file := find(instance, path)) is None:
         return path
+    if working_directory_in(instance.mounts):
+        path = file.path  # the process has another working directory
     if file.mount.shows_host and not (is_change or file.own):
         return path
     on_host = outside_pods().run(_for_change if is_change else File.visible, file)

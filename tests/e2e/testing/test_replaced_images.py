@@ -123,7 +123,10 @@ async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
 ) -> None:
     (project := tmp_path / "project").mkdir()
     (project / "orders").write_text("image ")
-    private = ["/podwire-state/a", f"/tmp/podwire-test-{os.getpid()}"]
+    private = [
+        "/podwire-state/a",
+        *(f"{d}/podwire-test-{os.getpid()}" for d in ("/tmp", "/dev/shm")),
+    ]
     argv = [sys.executable, "-c", WRITER, "orders", *private, str(tmp_path / "results")]
     hardened = server(
         "writer",
@@ -133,17 +136,25 @@ async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
     async with cluster.run(argv, image="writer", allow_programs=["cat"], cwd=project, **QUIET):
         await cluster.apply([deployment("plain", server("writer")), service("plain")])
         await cluster.wait("deployment/plain")
-        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x"]
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x", "x"]
         async with cluster.crash("deployment/plain"):
             pass
         await cluster.wait("deployment/plain")
-        assert await fetch(cluster, "plain") == ["image x", "x", "x", "xx"]
+        assert await fetch(cluster, "plain") == ["image x", "x", "x", "x", "xx"]
         seen = await cluster.exec("deployment/plain", "cat", "orders", *private, check=True)
-        assert seen.stdout == "image xxx"
+        assert seen.stdout == "image xxxx"
         manifest = deployment("hardened", hardened, volumes=[{"name": "tmp", "emptyDir": {}}])
         await cluster.apply([manifest, service("hardened")])
         await cluster.wait("deployment/hardened")
-        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "xxx"]
+        assert await fetch(cluster, "hardened") == ["EROFS", "EROFS", "x", "x", "xxx"]
+        mounts = [{"name": "data", "mountPath": "/podwire-data"}]
+        moved = server("writer", volumeMounts=mounts, workingDir="/podwire-data/work")
+        manifest = deployment("moved", moved, volumes=[{"name": "data", "emptyDir": {}}])
+        await cluster.apply([manifest, service("moved")])
+        await cluster.wait("deployment/moved")
+        assert (await fetch(cluster, "moved"))[0] == "x"
+        both = ("orders", "/podwire-data/work/orders")
+        assert (await cluster.exec("deployment/moved", "cat", *both, check=True)).stdout == "xx"
     assert (project / "orders").read_text() == "image "
     assert not any(map(os.path.exists, private))
 

@@ -242,6 +242,46 @@ async def test_state_is_as_durable_as_its_volume(
     assert not os.path.exists("/var/lib/shop")  # noqa: ASYNC240
 
 
+async def test_relative_paths_begin_at_a_working_directory_in_a_volume(
+    podwire_cluster: podwire.Cluster,
+) -> None:
+    def count() -> str:
+        Path("state").mkdir(exist_ok=True)
+        Path("state/alive").touch()
+        with Path("state/alive").open("a") as file:
+            file.write("x")
+        return Path("/podwire-data/work/state/alive").read_text()
+
+    mounts = [{"name": "data", "mountPath": "/podwire-data"}]
+    mounted = server(volumeMounts=mounts, workingDir="/podwire-data/work")
+    shop = deployment("shop", mounted, volumes=[{"name": "data", "emptyDir": {}}])
+    async with podwire_cluster.serve(answering(count), image="shop"):
+        await podwire_cluster.apply([shop, service("shop")])
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == ["x"]
+        async with podwire_cluster.crash("deployment/shop"):
+            pass
+        await podwire_cluster.wait("deployment/shop")
+        assert await ask(podwire_cluster) == ["xx"]
+
+
+async def test_sqlite_opens_no_further_file_on_the_host(
+    podwire_cluster: podwire.Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def copy() -> None:
+        with closing(sqlite3.connect("orders.db")) as database:
+            database.executescript("ATTACH ':memory:' AS scratch; VACUUM")
+            for statement in ("ATTACH ? AS other", "VACUUM main INTO ?"):
+                with pytest.raises(podwire.UsageError, match="ATTACH or VACUUM INTO"):
+                    database.execute(statement, ["copy.db"])
+
+    monkeypatch.chdir(tmp_path)
+    async with podwire_cluster.serve(copy, image="shop", may_fail=podwire.UsageError):
+        await podwire_cluster.apply(job("copy", container()))
+        await podwire_cluster.wait("job/copy")
+    assert os.listdir(tmp_path) == []
+
+
 async def test_volumes_follow_their_source_and_reject_what_would_reach_the_host(
     podwire_cluster: podwire.Cluster,
 ) -> None:

@@ -23,7 +23,7 @@ from urllib.parse import quote
 from podwire.testing.instances.instance import CURRENT, State, outside_pods
 from podwire.testing.instances.thread_exit import exit_if_crashed
 from podwire.testing.serving.files.waiting import is_on_loop
-from podwire.testing.serving.network.errors import RUN, owner_name
+from podwire.testing.serving.network.errors import RUN, owner_name, rejected
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -62,6 +62,18 @@ def waits_when_busy(keyword: str, *, has_read: bool) -> bool:
     makes its snapshot stale.
     """
     return not has_read or keyword in ("COMMIT", "END", "RELEASE")
+
+
+def _reject_other_files(sql: str) -> None:
+    """Raise UsageError if SQLite would open a path of a container itself, and so on the host."""
+    instance = CURRENT.get()
+    is_attach = first_word(sql) == "ATTACH"
+    has_file = (
+        not re.search(r"'(:memory:)?'", sql) if is_attach else re.search(r"(?i)\binto\b", sql)
+    )
+    if instance is not None and instance.mounts and has_file:
+        what = "SQLite's ATTACH or VACUUM INTO with a file of a container"
+        raise rejected(instance, what, "open it with sqlite3.connect(), copy it with backup()")
 
 
 class Session:
@@ -151,6 +163,8 @@ class Session:
         if self._is_suspended:
             self._reopen()
         keyword = first_word(sql)
+        if keyword in ("ATTACH", "VACUUM"):
+            _reject_other_files(str(sql))
         if keyword == "PRAGMA" and "busy_timeout" in str(sql).lower():
             return self._with_real_timeout(action)
         waited_ms = attempts = 0
