@@ -15,12 +15,14 @@ from typing import Final
 # to a failure, which wakes many of them for a moment, does not look like a busy host.
 READINGS: Final = 7
 READING_PAUSE_S: Final = 0.05
+# A cluster's own traffic can cause this much, and any delay would cost TCP a retransmission.
+IGNORED_SLOWDOWN: Final = 2.0
 # Beyond this, the node stalls itself, and its stalls are the better measure.
 MAX_SLOWDOWN: Final = 4.0
 
 
 class HostLoad:
-    """Takes readings of the host's run queue; ``slowdown`` is 1 while a CPU is free."""
+    """Takes readings of the host's run queue; ``slowdown`` is 1 unless that stays long."""
 
     def __init__(self) -> None:
         self.slowdown = 1.0
@@ -31,4 +33,5 @@ class HostLoad:
         """Take the number of other threads that run or wait to run, for each CPU."""
         self.next_reading_at = now + READING_PAUSE_S
         self._readings.append(others_per_cpu)
-        self.slowdown = min(max(statistics.median(self._readings), 1.0), MAX_SLOWDOWN)
+        usual = statistics.median(self._readings)
+        self.slowdown = min(usual, MAX_SLOWDOWN) if usual > IGNORED_SLOWDOWN else 1.0

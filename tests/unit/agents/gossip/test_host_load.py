@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 @pytest.mark.parametrize(
     ("readings", "patience"),
     [
-        pytest.param([1] * 9, 1, id="each CPU has one other thread"),
+        pytest.param([2] * 9, 1, id="each CPU has two other threads"),
         pytest.param([0, 9, 9, 9, 0, 0], 1, id="a burst"),
         pytest.param([3] * 4, 3, id="three threads for each CPU"),
         pytest.param([50] * 9, 4, id="the limit"),
