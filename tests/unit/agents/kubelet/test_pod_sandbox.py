@@ -15,11 +15,13 @@ from podwire.emulator.kube.client.errors import ApiError
 async def test_a_forbidden_volume_is_retried_like_a_failed_mount(status, waits_s, monkeypatch):
     monkeypatch.setattr(pod_sandbox, "complaint_of", lambda plugin, config: None)
     node = Mock()
-    node.role.clock.time.return_value = 100.0
+    node.role.clock.time.return_value = node.role.clock.monotonic.return_value = 100.0
     node.role.rng.getrandbits.return_value = 1
     node.role.rng.random.return_value = 0.0
     node.content.prepare = AsyncMock(side_effect=ApiError(status, "", "no relationship found"))
-    sandbox = pod_sandbox.PodSandbox(node, PodRecord("uid", 0.0), Mock())
+    sandbox = pod_sandbox.PodSandbox(
+        node, Mock(obj={"metadata": {}}), PodRecord("uid", 0.0), Mock()
+    )
     for wait_s in waits_s:
         assert not await sandbox.create(Mock(), Mock())
         assert sandbox.creation_backoff_left_s() == wait_s
