@@ -82,6 +82,11 @@ async def _masquerading(scene: Scene) -> AsyncIterator[None]:
         yield
     finally:
         await change("-D")
+        # A later row's socket may get the port of one of these flows, and so its translation.
+        family = "ipv6" if scene.is_ipv6 else "ipv4"
+        await scene.cluster.exec(
+            "node-0", "conntrack", "-D", "-f", family, "-p", "udp", "-s", client
+        )
 
 
 async def measure_snat_race(scene: Scene, case: Case) -> list[str]:
