@@ -53,6 +53,7 @@ def test_a_session_opens_whole_and_keeps_its_verdict(file: Path) -> None:
         assert_shown(transcript, "browser-sessions")
 
 
+@pytest.mark.thorough("sessions-1")
 @pytest.mark.parametrize(
     "file", [each for each in SESSIONS if each.stem == "lesson"], ids=lambda path: path.parent.name
 )

@@ -128,6 +128,7 @@ def check_journal(cluster: Podwire, stored: list[dict[str, Any]]) -> None:
     assert new["summary"] == "ConfigMap upgraded was created"
 
 
+@pytest.mark.thorough("*-49519e7b-*", "*-84be28f3-*", "*-9278417b-*")
 @pytest.mark.parametrize("folder", HOMES)
 def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
     cluster = Podwire(tmp_path / "home", folder.name)

@@ -117,6 +117,7 @@ def running_service(terminals: Terminals) -> Iterator[Callable[[str], str]]:
             os.killpg(terminals.running["welcome"].pid, signal.SIGKILL)
 
 
+@pytest.mark.thorough("calico", "weave")
 @pytest.mark.parametrize(
     ("network", "origin", "tunnel"),
     [

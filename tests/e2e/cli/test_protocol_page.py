@@ -88,7 +88,7 @@ async def without_causes(page: Page, replay: Replay) -> list[Any]:
       ({{ withoutCauses }}) => {json.dumps(replay.lines)}.map(withoutCauses))""")
 
 
-@pytest.mark.thorough("gossip-3", "gossip-30")
+@pytest.mark.thorough("gossip-3", "gossip-30", "calico-3", "weave-4")
 @pytest.mark.parametrize(
     ("network", "nodes"),
     [("gossip", 3), ("gossip", 8), ("gossip", 30), ("weave", 4), ("calico", 3)],

@@ -67,6 +67,9 @@ async def test_the_gossip_scenario_prints_the_events_of_the_daemons(podwire: Pod
     assert podwire.name not in os.listdir(podwire.home)
 
 
+@pytest.mark.thorough(
+    repeats="tests/e2e/apiserver/test_proxy.py::test_the_demo_passes_behind_a_proxy_and_without_kubectl"
+)
 def test_every_step_of_the_demo_passes(podwire: Podwire) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
     # Weave drops a silent link after a minute.

@@ -30,7 +30,7 @@ STEPS: Final = (
 )
 
 
-@pytest.mark.thorough("flannel", "weave")
+@pytest.mark.thorough("flannel", "weave", "calico")
 @pytest.mark.parametrize("network", NETWORKS)
 def test_remedies_repair_overlapping_faults(network: str, tmp_path: Path) -> None:
     result = Runner(ProcessDriver(network, tmp_path)).run(STEPS)

@@ -41,6 +41,9 @@ def connections_in_two_runs(server: str, request: Callable[[], Awaitable[Any]]) 
     return [podwire.run(count, time="virtual") for _ in range(2)]
 
 
+@pytest.mark.thorough(
+    "websockets", "grpclib", "tornado", "twisted", "uvloop", "trio", "hypercorn", "anyio", "stdlib"
+)
 @pytest.mark.parametrize(
     "stack",
     [each for each in STACKS if WORKS in (each.server, each.client)],

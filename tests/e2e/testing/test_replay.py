@@ -309,7 +309,7 @@ def times_named(way: str, summary: str) -> int:
     [("virtual", IN_ONE_PROCESS + IN_FORKS), ("real", IN_ONE_PROCESS), ("real", IN_FORKS)],
     ids=["virtual", "real", "real-in-forks"],
 )
-@pytest.mark.thorough("real-in-forks")
+@pytest.mark.thorough("real-in-forks", "real")
 def test_the_summary_names_the_release_of_a_file_that_is_not_reproduced(
     tmp_path: Path, time: str, ways: tuple[str, ...]
 ) -> None:

@@ -251,6 +251,7 @@ def reports_in(folder: Path) -> dict[str, tuple[str, str]]:
     return found
 
 
+@pytest.mark.thorough("real")
 @pytest.mark.parametrize("time", ["virtual", "real"])
 def test_each_way_to_fail_a_test_fails_a_search_and_a_replay(time: str, tmp_path: Path) -> None:
     files = {

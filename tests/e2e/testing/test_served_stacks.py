@@ -135,6 +135,7 @@ def command(stack: Stack, function: str, host: str) -> list[str]:
     return [sys.executable, "-m", "tests.support.stacks", stack.module, function, host, str(PORT)]
 
 
+@pytest.mark.thorough("twisted", "gevent", "trio", "grpcio_aio")
 @each_stack(lambda stack: not works(stack))
 async def test_an_unsupported_stack_works_through_run(stack: Stack, running: Cluster) -> None:
     server, client = command(stack, "serve", "0.0.0.0"), command(stack, "request", "server")

@@ -44,6 +44,7 @@ def test_the_correct_shop_passes(shop: Path, file: str) -> None:
     assert code == 0, out
 
 
+@pytest.mark.thorough("no-timeout", "cached-carts")
 @pytest.mark.parametrize("name", sorted(each.stem for each in EXAMPLE.glob("mistakes/*.patch")))
 def test_a_mistake_fails_a_test_whose_report_shows_it(shop: Path, name: str) -> None:
     test, cause = MISTAKES[name]

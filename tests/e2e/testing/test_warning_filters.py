@@ -112,6 +112,7 @@ def run_user_tests(tmp_path: Path, time: str, *options: str) -> subprocess.Compl
     )
 
 
+@pytest.mark.thorough("real-*")
 @pytest.mark.slow
 @pytest.mark.parametrize(("time", "tests"), [("virtual", "test_"), ("real", "each_test")])
 def test_a_warning_in_the_cluster_fails_no_test(time: str, tests: str, tmp_path: Path) -> None:

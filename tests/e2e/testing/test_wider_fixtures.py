@@ -170,6 +170,7 @@ def test_a_stopped_loop_of_pytest_asyncio_is_reported_with_its_scope(tmp_path: P
     assert re.search(f"(?s)warnings summary.*test_needs_no_response.*Warning: {STOPPED}", out)
 
 
+@pytest.mark.thorough("auto")
 @pytest.mark.parametrize("mode", ["strict", "auto"])
 def test_an_async_test_without_a_marker_gets_the_line_that_fixes_it(
     tmp_path: Path, mode: str

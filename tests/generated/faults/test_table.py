@@ -1,4 +1,4 @@
-"""CI's sample of the table: each fault has the effect that the manual promises."""
+"""A pairwise sample of the table: each fault has the effect that the manual promises."""
 
 from __future__ import annotations
 
@@ -20,6 +20,11 @@ SETUPS: Final = [
     for setup in itertools.starmap(Setup, itertools.product(*CLUSTER_DIMENSIONS.values()))
     if setup.is_valid
 ]
+# Together, these have every row, network, family and clock.  The others repeat rows.
+IN_CI: Final = (
+    *("weave-ipv4-virtual", "weave-ipv4-real", "gossip-ipv6-virtual", "calico-dual-real"),
+    *("flannel-ipv4-virtual", "flannel-ipv4-real"),
+)
 pytestmark = pytest.mark.slow
 
 
@@ -41,6 +46,12 @@ def test_every_valid_pair_of_values_occurs_in_the_sample() -> None:
             assert pairs_of([f"row={row.name}", *map("=".join, pair)]) <= covered
 
 
+def test_ci_measures_every_row() -> None:
+    measured = {case.row.name for case in cases() if str(case.setup) in IN_CI}
+    assert measured == {row.name for row in ROWS}
+
+
+@pytest.mark.thorough(*(each.id for each in SETUPS if each.id not in IN_CI))
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_faults_keep_their_promises(setup: Setup) -> None:

@@ -115,6 +115,7 @@ def test_damage_to_a_running_cluster_is_noticed(network: str) -> None:
     podwire.run(scenario, time="virtual")
 
 
+@pytest.mark.thorough("calico", "weave")
 @pytest.mark.slow
 @pytest.mark.parametrize("network", SETUPS)
 def test_a_short_sequence_ends_with_all_invariants(network: str) -> None:

@@ -17,17 +17,27 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(900)
-@pytest.mark.thorough("impair-1", "impair-2", "tc-*")
-@pytest.mark.parametrize(("tool", "seed"), [(tool, seed) for tool in TOOLS for seed in range(3)])
-def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
-    compare = comparison.compare if seed else comparison.compare_quickly
-    results = [compare(*each, tool, seed) for each in table.load().items()]
+def check_bands(results: list[Comparison]) -> None:
     outside = [f"{each}: {each.outside_bands()}" for each in results if each.outside_bands()]
     assert not outside, "\n".join(outside)
     distant = "\n".join(str(each) for each in results if not each.is_close)
     assert comparison.has_enough_close(results), distant
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_every_fifth_row_is_within_its_bands() -> None:
+    rows = [*table.load().items()][::5]
+    check_bands([comparison.compare_quickly(*each, "impair", 0) for each in rows])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.thorough(repeats="test_every_fifth_row_is_within_its_bands")
+@pytest.mark.parametrize(("tool", "seed"), [(tool, seed) for tool in TOOLS for seed in range(3)])
+def test_every_row_is_within_its_bands(tool: str, seed: int) -> None:
+    compare = comparison.compare if seed else comparison.compare_quickly
+    check_bands([compare(*each, tool, seed) for each in table.load().items()])
 
 
 @pytest.mark.slow

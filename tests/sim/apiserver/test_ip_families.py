@@ -89,6 +89,7 @@ async def check_service(cluster: podwire.Cluster, expected: list[int]) -> None:
     assert link.stdout.strip() in neighbors.split()
 
 
+@pytest.mark.thorough("ipv6-*")
 @pytest.mark.slow
 @pytest.mark.parametrize(("family", "expected"), [("dual", [4, 6]), ("ipv6", [6])])
 def test_objects_have_an_address_of_each_family(family: str, expected: list[int]) -> None:

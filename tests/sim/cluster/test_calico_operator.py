@@ -83,6 +83,7 @@ async def until_notes(cluster: Cluster, *texts: str) -> None:
     await cluster.until(lambda: cluster.diagnose(notes=True), are_expected)
 
 
+@pytest.mark.thorough("bare")
 @pytest.mark.parametrize(
     "start",
     [

@@ -171,7 +171,7 @@ async def discovered(cluster, setup):
 
 
 @pytest.mark.slow
-@pytest.mark.thorough("routed", "router", "flannel-*", "calico-*")
+@pytest.mark.thorough("routed", "router", "flannel-*", "calico-*", "calico", "weave")
 @pytest.mark.parametrize("setup", SETUPS)
 def test_all_files_are_damaged_together(setup):
     async def scenario(cluster):

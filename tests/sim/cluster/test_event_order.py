@@ -100,6 +100,7 @@ async def idle_state(cluster: Cluster, kinds: set[str]) -> dict[str, Object]:
     }
 
 
+@pytest.mark.thorough("*-1")
 @pytest.mark.slow
 @pytest.mark.usefixtures("slow_watches")
 @pytest.mark.podwire(time="virtual", seed=1, nodes=2, dns=False)

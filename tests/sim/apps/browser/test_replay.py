@@ -143,6 +143,7 @@ def test_a_repair_that_fails_only_in_the_replay_gets_no_verdict(
     assert re.match(r"podwire: no verdict: .* with Podwire 0\.6\.0, which recorded it", error)
 
 
+@pytest.mark.thorough("web")
 @pytest.mark.parametrize("target", ["web", "no-such-name"])
 def test_clock_and_prompt_keep_running_under_a_request_loop(page: Page, target: str) -> None:
     """The fake wall clock counts iterations of the loop."""

@@ -120,7 +120,7 @@ def test_only_a_change_gives_a_diff_an_exit_code() -> None:
         assert f"{title} was edited; it may select {DB}" in text
 
 
-@pytest.mark.thorough("same*", "opened", "closed-external")
+@pytest.mark.thorough("same*", "opened", "closed-external", "unrelated")
 @pytest.mark.parametrize(
     ("change", "target", "code"),
     [
