@@ -5,6 +5,6 @@ what a program sees with the manual's promise.  No row reads Podwire's own count
 
 Each row has dimensions, such as the pod network, the clock and the protocol.  A seed determines a
 sample of cases in which every valid pair of values occurs, also that of each row with each value
-(``sampling``).  The ``runner`` starts one cluster for all cases that can share it.  CI runs the
-sample of seed 0.
+(``sampling``).  The ``runner`` starts one cluster for all cases that can share it.  ``make
+thorough`` runs the sample of seed 0, and CI a part of it that has every row.
 """
