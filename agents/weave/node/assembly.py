@@ -178,6 +178,7 @@ class WeaveNode(NodeNetwork):
                     wall_time=self._env.clock.time,
                     save=self._save,
                     stored=stored,
+                    is_seeded=network.seed is not None,
                     soon=self._soon,
                 )
             except UsageError as error:

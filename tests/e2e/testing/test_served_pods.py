@@ -232,7 +232,10 @@ def test_an_application_finishes_its_requests_after_sigterm(run: Run, interface:
             with contextlib.suppress(ConnectionRefusedError):
                 async with asyncio.timeout(60):
                     while True:
-                        (await cluster.network("client").open_connection(address, 80))[1].close()
+                        # A listener that closes resets the connections in its backlog.
+                        with contextlib.suppress(ConnectionResetError):
+                            _, writer = await cluster.network("client").open_connection(address, 80)
+                            writer.close()
                         await asyncio.sleep(0.1)
             events.append("refused")
             assert await (await request).read() == body

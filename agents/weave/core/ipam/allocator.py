@@ -45,6 +45,8 @@ RETRY_S: Final = 5.0
 MAX_WAITING: Final = 1024
 # How often the owner of a claimed address may be out of reach.
 MAX_CLAIM_TRIES: Final = 5
+# With a seed: how often a request without a response is repeated before another donor is drawn.
+REPEATS: Final = 2
 # Nicknames to remember, beyond those of peers with addresses.
 MAX_NICKNAMES: Final = 4096
 # Containers without an ID are known by their address.
@@ -65,19 +67,21 @@ class Allocator(Holdings):
         wall_time: Callable[[], float],
         save: Callable[[str], None],
         stored: str | None = None,
+        is_seeded: bool = False,
         soon: Callable[[Callable[[], None]], None] = lambda call: call(),
     ) -> None:
         """``quorum`` nodes make the first ring; with 0 this one does not vote, it waits for a ring.
 
         ``save`` stores a text, and ``stored`` is the last one.  Raises UsageError if that is
         damaged, or of another peer or range.  ``soon`` calls a function within moments: what
-        changes in the vote until then is sent once.
+        changes in the vote until then is sent once.  With ``is_seeded``, a lost message changes
+        neither the donor that ``rng`` has drawn nor what it donates.
         """
         super().__init__()
         self.pool = pool
         self._node = node
         self._range = AddressRange(pool.network, pool.broadcast + 1)
-        self._rng = rng
+        self._rng, self._is_seeded = rng, is_seeded
         self._wall_time = wall_time
         self._payloads = Payloads(wall_time)
         self._save = save
@@ -93,6 +97,8 @@ class Allocator(Holdings):
         self._primes: list[Request] = []
         # Ranges requested from an owner, until it donates, denies the request, or times out.
         self._requested: set[AddressRange] = set()
+        # For each of them, the donor once for every repetition that is left.
+        self._repeats: dict[AddressRange, list[int]] = {}
         self._on_heard: list[Callable[[], None]] = []
         # Peers without a ring that have just been sent one.
         self._responded: set[int] = set()
@@ -212,14 +218,26 @@ class Allocator(Holdings):
         wanted = AddressRange(subnet.network, subnet.broadcast + 1)
         if ip is not None:
             self._requested.discard(wanted)
+            self._repeats.pop(wanted, None)
             self._grant(request, Address(ip, subnet.length))
             return True
         if wanted not in self._requested:
-            for donor in self.ring.donors(wanted, self._rng):
-                if self._send(donor, UnicastKind.SPACE_REQUEST, emit_range(wanted)):
-                    self._requested.add(wanted)
-                    break
+            self._request_space(wanted)
         return False
+
+    def _request_space(self, wanted: AddressRange) -> None:
+        repeats = self._repeats.get(wanted)
+        is_repeated = bool(repeats)
+        for donor in [repeats.pop()] if repeats else self.ring.donors(wanted, self._rng):
+            if self._is_seeded and self.ring.owned_by(self._node.name):
+                # The donor must know that they are in use; see ``_share``.
+                self._store()
+                self.send_ring(donor)
+            if self._send(donor, UnicastKind.SPACE_REQUEST, emit_range(wanted)):
+                self._requested.add(wanted)
+                if self._is_seeded and not is_repeated:
+                    self._repeats[wanted] = [donor] * REPEATS
+                return
 
     def _try_claim(self, request: Claim) -> bool:
         ip = request.address.ip
@@ -339,6 +357,8 @@ class Allocator(Holdings):
         Call it every RETRY_S.
         """
         self._requested.clear()
+        if not self.waiting:
+            self._repeats.clear()
         self._responded.clear()
         if self.is_voting:
             self._first.retry()
@@ -448,6 +468,10 @@ class Allocator(Holdings):
         if not self.ring.entries:
             # It will ask again.
             return
+        if self._is_seeded and self.ring.has_unused_range(peer, requested):
+            # It repeats its request, because it has not heard of that range yet.
+            self.send_ring(peer)
+            return
         given = self.space.share(requested)
         if given is None:
             self._send(peer, UnicastKind.SPACE_REQUEST_DENIED, emit_range(requested))
@@ -459,6 +483,7 @@ class Allocator(Holdings):
 
     def _denied(self, requested: AddressRange, peer: int) -> None:
         self._requested.discard(requested)
+        self._repeats.pop(requested, None)
         for request in [claim for claim in self.claims if claim.address.ip in range(*requested)]:
             self._deny(request, peer)
             self.claims.remove(request)

@@ -96,6 +96,16 @@ class Ring:
         """The peers that have allocated an address, and so know of their ranges."""
         return {entry.peer for entry, size in self.sizes() if entry.free < size}
 
+    def has_unused_range(self, peer: int, within: AddressRange) -> bool:
+        """Whether a peer owns a wholly unused range, from which it can allocate in a subnet."""
+        return any(
+            entry.peer == peer
+            and entry.free == size
+            # A subnet's first and last address cannot be allocated.
+            and max(entry.token, within.start + 1) < min(entry.token + size, within.end - 1)
+            for entry, size in self.sizes()
+        )
+
     # -- changes by this peer ----------------------------------------------------------------------
 
     def found(self, peers: Iterable[int]) -> None:
