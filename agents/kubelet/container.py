@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.logs import ContainerLog
+    from podwire.agents.kubelet.pod_content import Prepared
     from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.base.eras import Tools
     from podwire.emulator.host.role import RoleEnv
@@ -57,6 +58,10 @@ FROZEN = b"cannot exec in a paused container (podwire hang)\n"
 _WITHOUT_SIGNAL_HANDLER = ("cat", "sleep", "tail")
 
 
+class ContainerCreateError(PodwireError):
+    """The runtime cannot prepare a container's spec: CreateContainerError, and no run."""
+
+
 class ContainerStartError(PodwireError):
     """The program is not in the image: StartError, exit code 128."""
 
@@ -69,6 +74,16 @@ class Containers:
         # Built-in images with a shell run as root by default.
         if user := image.user or ("0" if image.style else ""):
             check_not_root(pod, spec, user)
+
+    async def check_creation(
+        self,
+        spec: ContainerSpec,
+        image: Image,
+        prepared: Prepared,
+        sandbox: Sandbox,
+        container_id: str,
+    ) -> None:
+        """Raise ContainerCreateError if the runtime would refuse to create the container."""
 
     def make(self, pod: PodSpec, **fields: Any) -> Container:
         """A container of a pod; ``fields`` are those of ``Container``."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.kubelet.container import ContainerStartError
+from podwire.agents.kubelet.container import ContainerCreateError, ContainerStartError
 from podwire.agents.kubelet.core import texts
 from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED
@@ -80,9 +80,17 @@ class ContainerStarter:
                 await node.content.reread_variables(self.pod)
             prepared = await node.content.container(self.pod, spec, pulled.image, sandbox)
         except (ContainerConfigError, VolumeError, ApiError, ApiUnreachableError) as error:
-            share = node.role.rng.random()
-            state.sync_failed("CreateContainerConfigError", str(error), self._now(), share)
-            self._event("Warning", "Failed", f"Error: {error}", spec)
+            self._not_created(spec, state, "CreateContainerConfigError", error)
+            return None
+        if not self._may_start():
+            return None
+        container_id = f"{node.role.rng.getrandbits(256):064x}"
+        try:
+            await node.containers.check_creation(
+                spec, pulled.image, prepared, sandbox, container_id
+            )
+        except ContainerCreateError as error:
+            self._not_created(spec, state, "CreateContainerError", error)
             return None
         if not self._may_start():
             return None
@@ -90,7 +98,7 @@ class ContainerStarter:
         log = self._logs.create(spec.name, number)
         container = make(
             spec=spec,
-            container_id=f"{node.role.rng.getrandbits(256):064x}",
+            container_id=container_id,
             image=pulled.image,
             argv=prepared.argv,
             env=prepared.env,
@@ -125,6 +133,13 @@ class ContainerStarter:
         if container.notice:
             self._event("Normal", "Limited", container.notice, spec)
         return container
+
+    def _not_created(
+        self, spec: ContainerSpec, state: ContainerRecord, reason: str, error: Exception
+    ) -> None:
+        """Leave the container waiting until the pod's next sync."""
+        state.sync_failed(reason, str(error), self._now(), self._node.role.rng.random())
+        self._event("Warning", "Failed", f"Error: {error}", spec)
 
     def _now(self) -> float:
         return self._node.role.clock.time()

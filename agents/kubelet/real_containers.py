@@ -15,7 +15,14 @@ import signal
 import stat
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.kubelet.container import FROZEN, Container, Containers, ContainerStartError
+from podwire.agents.kubelet.container import (
+    FROZEN,
+    Container,
+    ContainerCreateError,
+    Containers,
+    ContainerStartError,
+)
+from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.mounts import in_mount_order, nested_mount_points
 from podwire.agents.kubelet.core.real_pods import (
@@ -29,7 +36,10 @@ from podwire.agents.kubelet.core.real_pods import (
     memory_limit,
     runs_as_root,
     signal_number,
+    user_name_of,
     user_of,
+    why_no_spec,
+    why_no_user,
     why_not_started,
 )
 from podwire.agents.kubelet.core.sysctls import sysctls_of
@@ -43,6 +53,7 @@ from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.binds import Bind
 from podwire.emulator.host.linux.core.remedies import explain
+from podwire.emulator.host.linux.core.users import Lookup
 from podwire.emulator.host.linux.leftovers import kill_all_in, set_stopped
 from podwire.emulator.host.linux.root_ids import container_root, give_to, obstacle
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
@@ -67,6 +78,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
+    from podwire.agents.kubelet.pod_content import Prepared
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces, Started
     from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.workloads.image import Image
@@ -162,6 +175,40 @@ class RealContainers(Containers):
             check_not_root(pod, spec, image.user)
             capabilities_of(spec)
 
+    async def check_creation(
+        self,
+        spec: ContainerSpec,
+        image: Image,
+        prepared: Prepared,
+        sandbox: Sandbox,
+        container_id: str,
+    ) -> None:
+        if not isinstance(image, RealImage):
+            return
+        if not prepared.argv:
+            raise ContainerCreateError(why_no_spec(container_id, "no command specified"))
+        try:
+            for path, volume, _, _ in prepared.files.mounts():
+                if volume.host_path and not path.startswith(TARGET_ROOT):
+                    host_directory(volume.host_path, self.host_paths)
+        except ContainerConfigError as error:
+            raise ContainerCreateError(str(error)) from None
+        if name := user_name_of(spec, image.user):
+            lookup = await self._look_up_user(name, image, sandbox)
+            if message := why_no_user(container_id, lookup):
+                raise ContainerCreateError(message)
+
+    async def _look_up_user(self, name: str, image: RealImage, sandbox: Sandbox) -> Lookup:
+        """Look for a user in the image's own files, which no mount of the pod hides."""
+        folder = os.fspath(self.store.layers_of(image.first_user))
+        names = [self.store.layer(each, image.first_user).name for each in image.layers]
+        try:
+            host_namespaces = self.host_namespaces()
+            await host_namespaces.get(sandbox.ns, sandbox.hostname)
+            return await host_namespaces.look_up_user(folder, names, name)
+        except PodwireError, OSError:
+            return Lookup.UNREADABLE  # the start fails too, and explains what the host lacks
+
     def make(self, pod: PodSpec, **fields: Any) -> Container:
         if isinstance(fields["image"], RealImage):
             shares = bool(pod.obj["spec"].get("shareProcessNamespace"))
@@ -224,7 +271,7 @@ class RealContainer(Container):
 
     async def start(self) -> None:
         """Start its program."""
-        word = self.argv[0] if self.argv else ""
+        word = self.argv[0]
         try:
             await self._start()
         except NoNamespacesError as error:
@@ -244,8 +291,6 @@ class RealContainer(Container):
             raise PodwireError(f"real images cannot run as an unprivileged user: {obstacle()}")
         if self._node.owner and not self._image.first_user:
             raise PodwireError(OWNED_BY_ROOT)
-        if not self.argv:
-            raise PodwireError("no command specified")
         if not posixpath.isabs(self._directory):
             raise PodwireError(f"Cwd must be an absolute path, got {self._directory!r}")
         image = self._image

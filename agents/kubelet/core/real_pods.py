@@ -10,6 +10,7 @@ from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.texts import start_failed
 from podwire.emulator.base.linux import SIGNALS
 from podwire.emulator.host.linux.core.capabilities import ALL, capabilities
+from podwire.emulator.host.linux.core.users import Lookup
 from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
@@ -39,6 +40,12 @@ def user_of(spec: ContainerSpec, image_user: str) -> str:
     uid, gid = spec.security.get("runAsUser"), spec.security.get("runAsGroup")
     user = image_user.partition(":")[0] or "0" if uid is None else str(uid)
     return user if gid is None else f"{user}:{gid}"
+
+
+def user_name_of(spec: ContainerSpec, image_user: str) -> str:
+    """Return the name that the image's /etc/passwd must have, or "" for a numeric user."""
+    name = user_of(spec, image_user).partition(":")[0]
+    return "" if name.isdigit() else name
 
 
 def runs_as_root(user: str) -> bool:
@@ -117,6 +124,24 @@ def host_directory(path: str, allowed: Iterable[str]) -> tuple[str, str]:
         f"hostPath {path} is not allowed: set 'images: {{hostPaths: [DIRECTORY]}}' in the cluster "
         "file to let real containers mount paths under a directory"
     )
+
+
+def why_no_spec(container_id: str, cause: str) -> str:
+    """Return containerd's message for a container whose OCI spec cannot be generated."""
+    return f'failed to generate container "{container_id}" spec: failed to generate spec: {cause}'
+
+
+def why_no_user(container_id: str, lookup: Lookup) -> str:
+    """Return containerd's message for a failed lookup of a user, or "" if the image may have it."""
+    # containerd mounts the image at a directory with a random 32-bit number.
+    mount = f"/var/lib/containerd/tmpmounts/containerd-mount{int(container_id[:8], 16)}"
+    causes = {
+        Lookup.UNKNOWN_USER: "no users found",
+        Lookup.NO_PASSWD: f"open {mount}/etc/passwd: no such file or directory",
+    }
+    if (cause := causes.get(lookup)) is None:
+        return ""
+    return f"failed to create containerd container: mount callback failed on {mount}: {cause}"
 
 
 def why_not_started(word: str, errno: int, text: str) -> str:

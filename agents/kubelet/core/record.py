@@ -26,7 +26,12 @@ PULL_BACKOFF_SHOWN_AFTER_S = 1.0
 RESTART_LATENCY_S = 2.0
 
 # Reasons of waiting containers for which the whole sync counts as failed.
-SYNC_ERRORS = ("CreateContainerConfigError", "ErrImageNeverPull", "InvalidImageName")
+SYNC_ERRORS = (
+    "CreateContainerConfigError",
+    "CreateContainerError",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+)
 
 
 class State(enum.Enum):

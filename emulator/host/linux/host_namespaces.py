@@ -13,6 +13,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux import freezer, link_device, real_connections
 from podwire.emulator.host.linux.core.interface import interface_of, ipv6_addresses
 from podwire.emulator.host.linux.core.router_state import describe_devices
+from podwire.emulator.host.linux.core.users import Lookup
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.route_import import RouteImport
 from podwire.emulator.host.linux.router_link import RouterLink
@@ -205,6 +206,13 @@ class HostNamespaces:
         ended.add_done_callback(lambda _: self._exits.pop(response["pid"], None))
         terminal = descriptors[0] if descriptors else -1
         return Started(response["pid"], ended, terminal, response["process"])
+
+    async def look_up_user(self, layers: str, names: Sequence[str], user: str) -> Lookup:
+        """Look for a user's name in an image's layers; raises RunnerError."""
+        if self._runner is None:
+            raise RunnerError(0, "the runner of real programs has exited")
+        response, _ = await self._runner.call("look_up_user", layers=layers, names=names, user=user)
+        return Lookup(response["result"])
 
     def kill(self, pid: int, number: int) -> None:
         """Send a signal to such a program; raises RunnerError if the runner has exited."""

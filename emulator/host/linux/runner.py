@@ -25,6 +25,8 @@ SOCK_SEQPACKET socket:
     exec            pid, argv, env,    the same, for one more program in the container of ``pid``
                     cwd, tty, rights; streams
     kill            pid, signal
+    look_up_user    layers, names,     {"result"}: a ``Lookup``; see ``image_users.py``
+                    user
 
 When a program started by ``run`` or ``exec`` exits, the node receives {"exit": pid, "code"}.
 
@@ -51,6 +53,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.emulator.host.linux import calls, link_device, netlink
 from podwire.emulator.host.linux.containers import ALL, Program, make_root, start
+from podwire.emulator.host.linux.image_users import look_up_in_image
 from podwire.emulator.host.linux.leftovers import end_programs
 from podwire.emulator.host.linux.pause import start_pause
 from podwire.emulator.host.linux.root_ids import (
@@ -127,6 +130,7 @@ class Runner:
             "run": self.run,
             "exec": self.exec,
             "kill": self.kill,
+            "look_up_user": self.look_up_user,
         }
 
     def sandbox(
@@ -278,6 +282,12 @@ class Runner:
         if pid in self._programs:
             os.kill(pid, signal)
         return {}, []
+
+    def look_up_user(
+        self, streams: Sequence[int], layers: str, names: Sequence[str], user: str
+    ) -> Response:
+        """Report whether an image has a user of this name."""
+        return {"result": look_up_in_image(layers, names, user)}, []
 
     def _ended(self, descriptor: int) -> None:
         """Notify the node of a program that has exited."""

@@ -502,6 +502,44 @@ def test_an_images_user_command_and_stop_signal_apply(
     cluster.kubectl("delete", "pod", "fields", "invalid", "--timeout=60s")
 
 
+def test_a_container_without_a_command_or_its_user_is_not_created(
+    cluster: UserPodwire, registry: AnyRegistry
+) -> None:
+    without_passwd = (busybox_layer(), pack([entry("etc/.wh.passwd")]))
+    registry.push("library/ghost:1", image((busybox_layer(),), {"User": "ghost", "Cmd": []}))
+    registry.push("library/ghost:2", image(without_passwd, {"User": "web"}))
+    made = pod("ghost", "ghost:1", "id", securityContext={"runAsUser": 7}, restartPolicy="Never")
+    made["spec"]["containers"] += [
+        {"name": "no-command", "image": "ghost:1"},
+        {"name": "no-user", "image": "ghost:1", "command": ["id"]},
+        {"name": "no-passwd", "image": "ghost:2", "command": ["id"]},
+    ]
+    endings = {
+        "no-command": '" spec: failed to generate spec: no command specified',
+        "no-user": ": no users found",
+        "no-passwd": "/etc/passwd: no such file or directory",
+    }
+
+    def statuses() -> dict[str, Any]:
+        listed = cluster.get("pod", "ghost")["status"].get("containerStatuses", ())
+        return {each["name"]: each for each in listed}
+
+    apply(cluster, made)
+    wait_for("three failures", lambda: str(statuses()).count("CreateContainerError") == 3)
+    wait_for("their events", lambda: events(cluster, "ghost").count("Error: failed to") >= 3)
+    found = statuses()
+    for name, ending in endings.items():
+        assert found[name]["state"]["waiting"]["message"].endswith(ending)
+        assert (found[name]["restartCount"], found[name]["lastState"]) == (0, {})
+    assert "Created container: no-" not in events(cluster, "ghost")
+    assert cluster.kubectl("logs", "ghost", "-c", "main").out.startswith("uid=7 ")
+
+    # The kubelet tries again, even under restartPolicy Never.
+    cluster.kubectl("set", "image", "pod/ghost", "no-user=tools:1")
+    wait_for("its run", lambda: "terminated" in statuses()["no-user"]["state"])
+    cluster.kubectl("delete", "pod", "ghost", "--wait=false")
+
+
 def test_a_key_is_mounted_and_a_missing_probe_command_is_an_error(cluster: UserPodwire) -> None:
     settings = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one-key"}}
     fields = {
@@ -588,6 +626,7 @@ def test_only_allowed_host_directories_are_mounted(cluster: UserPodwire) -> None
     wait_for("the file", (data / "new" / "said").exists)
     wait_for("the refusal of a link", lambda: "must not point outside" in events(cluster, "link"))
     wait_for("the refusal of a folder", lambda: "is not allowed" in events(cluster, "above"))
+    assert "Created" not in events(cluster, "above")
     assert not (cluster.home / "said").exists()
     cluster.kubectl("delete", "pod", *paths)
 

@@ -2,7 +2,18 @@
 
 from __future__ import annotations
 
+import enum
 from typing import NamedTuple
+
+
+class Lookup(enum.IntEnum):
+    """The result of looking for a user's name in an image."""
+
+    FOUND = 0
+    UNKNOWN_USER = 1
+    NO_PASSWD = 2
+    # The host has failed, so nothing is known about the image.
+    UNREADABLE = 3
 
 
 class User(NamedTuple):
@@ -38,6 +49,13 @@ def find_user(text: str, passwd: str, group: str) -> User:
     if row is None and not group_name.isdigit():
         raise ValueError(f"unable to find group {group_name}: no matching entries in group file")
     return user._replace(gid=int(group_name if row is None else row[2]))
+
+
+def look_up(name: str, passwd: str | None) -> Lookup:
+    """Look for a user's name in the text of /etc/passwd, which is None if the image has none."""
+    if passwd is None:
+        return Lookup.NO_PASSWD
+    return Lookup.UNKNOWN_USER if _row(passwd, name, 6) is None else Lookup.FOUND
 
 
 def _row(text: str, name: str, fields: int) -> list[str] | None:

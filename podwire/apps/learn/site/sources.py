@@ -41,7 +41,7 @@ _UNUSED: Final = re.compile(
     r"|^podwire/(cluster/client/probe_commands|emulator/host/linux/first_process)\."
     r"|^podwire/cluster/client/program_coverage\."
     r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
-    r"|^podwire/emulator/host/linux/(layers|overlays|pause|program|program_output)\."
+    r"|^podwire/emulator/host/linux/(image_users|layers|overlays|pause|program(_output)?)\."
     r"|^podwire/emulator/host/(mounts|linux/(route_import|router_link|runner(_client)?))\."
     r"|^podwire/agents/node/control/programs/(host_containers|joined)\."
     r"|^podwire/agents/routed/node/(process|real_node)\."

@@ -26,6 +26,22 @@ _SUPPLY_IMAGE: Final = (
 # Reasons of a waiting container: its image is unavailable, or the kubelet is about to start it.
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _ABOUT_TO_START: Final = ("", "ContainerCreating", "PodInitializing", "CrashLoopBackOff")
+# The ends of containerd's messages for a container that it cannot create, whose beginnings are long
+# and say little; with the cause and the remedy of each.
+_CREATE_ERRORS: Final = {
+    "no command specified": (
+        "neither the image nor the pod has a command",
+        "Set the container's command, or give the image an ENTRYPOINT or CMD",
+    ),
+    "no users found": (
+        "the image's USER is not in its /etc/passwd",
+        "Set the container's securityContext.runAsUser, or add the user to the image",
+    ),
+    "/etc/passwd: no such file or directory": (
+        "the image's USER is a name, but the image has no /etc/passwd",
+        "Set the container's securityContext.runAsUser, or give the image a numeric USER",
+    ),
+}
 # A container that runs again after fewer restarts is not in a crash loop.
 _CRASH_LOOP_RESTARTS: Final = 2
 # Ends the remedy for a probe whose failure has no known reason.
@@ -140,11 +156,21 @@ def _not_created(container: _Container) -> PodProblem | None:
                 in_browser=f"Use a built-in image; the pod's events list them: {describe}",
             ),
         )
+    cause, remedy = _explain_waiting(reason, waiting.get("message", reason))
     return PodProblem(
         FindingKind.POD_CONFIGURATION,
-        f"cannot start {container.phrase}: {quoted(waiting.get('message', reason))}",
-        f"Correct the pod or create what it needs; see: {describe}",
+        f"cannot start {container.phrase}: {cause}",
+        f"{remedy}; see: {describe}",
     )
+
+
+def _explain_waiting(reason: str, message: str) -> tuple[str, str]:
+    """Return the cause and the remedy for a container that has its image but is not created."""
+    if reason == "CreateContainerError":
+        for ending, explanation in _CREATE_ERRORS.items():
+            if message.endswith(ending):
+                return explanation
+    return quoted(message), "Correct the pod or create what it needs"
 
 
 def _crash(container: _Container) -> PodProblem | None:

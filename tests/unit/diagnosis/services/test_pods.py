@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from podwire.agents.kubelet.core.real_pods import why_no_spec, why_no_user
 from podwire.diagnosis.core.model.finding import Depth
 from podwire.diagnosis.core.services.pods import is_ready, why_not_ready
+from podwire.emulator.host.linux.core.users import Lookup
 from podwire.emulator.net.faults import LinkFault, ProcessFault, Target
 from podwire.emulator.net.topology import ActiveFault
 from tests.support.diagnosis.evidence import Fields, listener, node_object, pod
@@ -252,6 +254,24 @@ def test_any_other_reason_to_wait_is_a_mistake_in_the_configuration() -> None:
     )
     assert problem(with_container(CREATING)) == STARTING
     assert problem(with_container(BACKING_OFF)) == STARTING
+
+
+@pytest.mark.parametrize(
+    ("message", "cause", "remedy"),
+    [
+        (why_no_spec("a" * 64, "no command specified"), "nor the pod has a command", "ENTRYPOINT"),
+        (why_no_user("a" * 64, Lookup.UNKNOWN_USER), "is not in its /etc/passwd", "runAsUser"),
+        (why_no_user("a" * 64, Lookup.NO_PASSWD), "has no /etc/passwd", "numeric USER"),
+    ],
+)
+def test_the_runtimes_refusal_to_create_a_container_is_explained(
+    message: str, cause: str, remedy: str
+) -> None:
+    waiting = {"reason": "CreateContainerError", "message": message}
+    kind, predicate, advice = problem(with_container({"waiting": waiting}))
+    assert kind == "pod-configuration"
+    assert predicate.endswith(cause)
+    assert remedy in advice
 
 
 def unhealthy(web: Fields, kind: str = "Readiness", output: str = "statuscode: 404") -> Fields:

@@ -118,6 +118,7 @@ def test_a_transient_error_is_retried_sooner() -> None:
 def waiting_pod() -> PodRecord:
     return pod_record(
         ContainerRecord("config", reason="CreateContainerConfigError", next_try_at=NOW),
+        ContainerRecord("create", reason="CreateContainerError", next_try_at=NOW),
         ContainerRecord("crash", reason="CrashLoopBackOff", next_try_at=NOW),
         sync_try_at=NOW,
         mount_try_at=NOW,
@@ -132,13 +133,13 @@ def retry_times(record: PodRecord) -> dict[str, float]:
 def test_a_change_of_the_pod_retries_only_failed_syncs() -> None:
     record = waiting_pod()
     record.reset_sync_backoff()
-    assert retry_times(record) == {"sync": 0, "config": 0, "crash": NOW, "mount": NOW}
+    assert retry_times(record) == {"sync": 0, "config": 0, "create": 0, "crash": NOW, "mount": NOW}
 
 
 def test_all_waits_can_be_ended() -> None:
     record = waiting_pod()
     record.end_waits()
-    assert retry_times(record) == {"sync": 0, "config": 0, "crash": 0, "mount": 0}
+    assert retry_times(record) == {"sync": 0, "config": 0, "create": 0, "crash": 0, "mount": 0}
 
 
 def test_a_pod_that_leaves_its_sandbox_is_like_one_that_had_none() -> None:
