@@ -286,6 +286,8 @@ class ClusterHostPrograms(ClusterServedPrograms):
     ) -> AsyncGenerator[None]:
         """Run a command in the containers that a block selects, now and later."""
         host_programs.check_command(argv, options)
+        if self._machines.run_id:  # the nodes may be in containers, or on other machines
+            await self._check_a_node_is_joinable(block)
 
         def create(pod: Object, container: str) -> KeptProgram:
             namespace, name, uid = namespace_of(pod), name_of(pod), pod["metadata"]["uid"]
@@ -315,6 +317,16 @@ class ClusterHostPrograms(ClusterServedPrograms):
             block.follow(containers, self._api.client)
             await stack.enter_async_context(self._supervision.running(watch, self._last_output))
             yield
+
+    async def _check_a_node_is_joinable(self, block: ImageBlock) -> None:
+        """Raise UsageError if the block's containers would wait for their program on any node."""
+        from podwire.cluster.client.pod_namespace import why_no_node_is_joinable
+
+        if reason := await asyncio.to_thread(why_no_node_is_joinable, self.name, self.nodes):
+            raise UsageError(
+                f"{block}: no node of cluster {self.name!r} can run a program of this host, so use "
+                f"serve() or a cluster of 'podwire up': {reason}"
+            )
 
     async def _expose(
         self,

@@ -212,6 +212,19 @@ def test_examples_pass_in_the_tests_service_and_write_a_report(project: Project)
     assert 'skipped="0" tests="2"' in (project.directory / "reports/report.xml").read_text()
 
 
+def test_a_host_program_for_an_image_is_rejected_before_any_pod_waits(project: Project) -> None:
+    script = (
+        "import podwire\n"
+        "with podwire.SyncCluster.attach('podwire') as cluster:\n"
+        "    with cluster.run(['sleep', '60'], image='shop'):\n"
+        "        print('the block has started')\n"
+    )
+    done = project.compose("exec", "-T", "ui", "python3", "-c", script, check=False)
+    assert not done.out
+    assert "no node of cluster 'podwire' can run a program of this host, so use serve()" in done.err
+    assert "not allowed to create namespaces" in done.err
+
+
 def test_no_container_has_any_privilege(project: Project) -> None:
     for service in ("etcd", "controlplane", "ui", "welcome", *NODES):
         found = project.container(service)

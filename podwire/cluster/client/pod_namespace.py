@@ -123,6 +123,22 @@ def join_pod(
     return None
 
 
+def why_no_node_is_joinable(cluster: str, nodes: Collection[str]) -> str:
+    """Return why none of these nodes can run a program of this host, or "" if one can."""
+    reason = ""
+    for node in nodes:
+        try:
+            connection, joined = join(cluster, node, "default")
+        except PodwireError as error:
+            reason = reason or f"{node}: {error}"
+            continue
+        connection.close()
+        os.close(joined.user_namespace)
+        os.close(joined.network)
+        return ""
+    return reason
+
+
 def _elsewhere(what: str, machine: str, alternative: str) -> UsageError:
     return UsageError(
         f"{what} runs on machine {machine}, and a host program can join only local pods and "

@@ -87,6 +87,14 @@ def test_the_reason_of_a_node_is_passed_on(serve: Callable[..., None]) -> None:
         pod_namespace.join("podwire", "node-0", "default")
 
 
+@pytest.mark.parametrize(("second", "reason"), [(FOUND, ""), ({"error": "no"}, "node-0: because")])
+def test_one_joinable_node_is_enough(
+    serve: Callable[..., None], second: dict[str, Any], reason: str
+) -> None:
+    serve(node_0={"error": "because"}, node_1=second)
+    assert pod_namespace.why_no_node_is_joinable("podwire", ("node-0", "node-1")) == reason
+
+
 def test_a_node_that_was_made_to_hang_is_not_waited_for(
     serve: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
