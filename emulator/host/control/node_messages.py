@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, NamedTuple, NotRequired, TypedDict, final
 
 if TYPE_CHECKING:
+    from podwire.emulator.host.file_access import FileAccess
     from podwire.emulator.net.steps import ChosenRoute, Header, Hop, MatchedRule
 
 
@@ -331,6 +332,8 @@ class ContainerEnvironment(TypedDict):
     resolver_files: dict[str, str]
     # The fields of a ``Mount`` for the root and each volume, if the program replaces an image.
     mounts: list[MountFields]
+    # It arrives as a list of its fields.
+    access: FileAccess
 
 
 class ContainerReport(TypedDict):

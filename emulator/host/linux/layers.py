@@ -14,6 +14,7 @@ import stat
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.linux import calls, overlays
+from podwire.emulator.host.linux.denials import Denials
 from podwire.emulator.host.mounts import (
     KERNEL_DIRECTORIES,
     LAYER,
@@ -30,6 +31,8 @@ from podwire.emulator.host.mounts import (
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
 
+    from podwire.emulator.host.file_access import FileAccess
+
 # The layer is in memory.  This is enough for a database whose volume was forgotten.
 MAX_LAYER_BYTES: Final = 2 << 30
 # An overlay cannot include other mounts, so a directory that has some gets one for each of its
@@ -44,9 +47,10 @@ _STAGE: Final = "/.podwire-layer"
 
 
 @contextlib.contextmanager
-def container_root(mounts: Sequence[Mount]) -> Generator[None]:
+def container_root(mounts: Sequence[Mount], access: FileAccess) -> Generator[None]:
     """Set up the mounts of ``mounts_on_host``; the block can still add files to the root."""
     working_directory = working_directory_in(mounts) or os.getcwd()
+    denials = Denials(access, mounts)
     mounts = _with_temporary_files(mounts)
     # One mount may hide the source of another.
     sources = {}
@@ -67,6 +71,7 @@ def container_root(mounts: Sequence[Mount]) -> Generator[None]:
                 sources[mount] = layer.open_overlay(mount.path, lower)
         overlays.add_mounts(dict(sorted(sources.items())))
     yield
+    denials.apply()
     _protect([each for each in _mount_points() if mount_of(mounts, each).is_read_only])
     os.chdir(working_directory)
 

@@ -15,7 +15,8 @@ import socket
 import sys
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
-from podwire.emulator.host.linux import calls, layers, overlays
+from podwire.emulator.host.file_access import FileAccess
+from podwire.emulator.host.linux import calls, denials, layers, overlays
 from podwire.emulator.host.mounts import working_directory_in
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class Joined(NamedTuple):
     mounts: Sequence[Mount] = ()
     # The mount namespace of the container's program, for a command that runs beside it.
     mount_namespace: int | None = None
+    access: FileAccess = FileAccess()
 
 
 class ProgramEnd(NamedTuple):
@@ -198,7 +200,9 @@ def find_program(word: str, search: str) -> str:
 
 
 def _enter(place: Joined, env: Mapping[str, str]) -> None:
-    uid, gid = os.getuid(), os.getgid()
+    own = os.getuid(), os.getgid()
+    uid = own[0] if place.access.uid is None else place.access.uid
+    gid = own[1] if place.access.gid is None else place.access.gid
     others = calls.NEWNS | calls.NEWUTS
     try:
         calls.unshare(others)
@@ -219,19 +223,21 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
         working_directory = working_directory_in(place.mounts) or os.getcwd()
         calls.setns(place.mount_namespace, calls.NEWNS)
         os.chdir(working_directory)
-    if not is_root and not place.is_administrator:
-        # Files and processes look as ever, and no capability is left.
+    if (not is_root or (uid, gid) != own) and not place.is_administrator:
+        # The user's files and processes show these IDs, and no capability is left.
+        outside = os.getuid(), os.getgid()
         calls.unshare(calls.NEWUSER)
-        calls.map_ids((uid, gid), (0, 0))
+        calls.map_ids((uid, gid), outside)
 
 
 def _mount_files(place: Joined, env: Mapping[str, str]) -> None:
     calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
-    with layers.container_root(place.mounts) if place.mounts else contextlib.nullcontext():
-        _replace_files(place.files)
+    home = env.get("HOME") or os.path.expanduser("~")
+    root = layers.container_root(place.mounts, place.access.with_open(os.getcwd(), home))
+    with root if place.mounts else contextlib.nullcontext():
+        _replace_files({**place.files, **denials.passwd_with(place.access, home)})
         if place.account is not None:
             overlays.add_directory(SERVICE_ACCOUNT, place.account)
-            home = env.get("HOME") or os.path.expanduser("~")
             overlays.hide(os.path.join(home, ".kube/config"))
 
 

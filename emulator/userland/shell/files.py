@@ -145,7 +145,7 @@ class MemoryFiles:
             path: known[path] if path in known and known[path][0] == file[0] else file
             for path, file in files.items()
         }
-        if self.copy is not None:
+        if self.copy is not None and self._files != known:
             self.copy.update()
 
     def snapshot(self) -> MemoryFiles:

@@ -24,6 +24,7 @@ from podwire.cluster.client.program_coverage import redirect_coverage
 from podwire.cluster.client.program_pods import Pod
 from podwire.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.file_access import FileAccess
 from podwire.emulator.host.linux import calls, freezer
 from podwire.emulator.host.linux.first_process import first_process_ignores
 from podwire.emulator.host.linux.program import (
@@ -257,7 +258,9 @@ class Keeper:
         env = {**self._env, **start["env"]}
         reported = start["mounts"] and [*start["mounts"], *redirect_coverage(env)]
         place = self._place._replace(
-            account=start["account"], mounts=mounts_on_host(reported, self._pod.shared)
+            account=start["account"],
+            mounts=mounts_on_host(reported, self._pod.shared),
+            access=FileAccess(*start["access"]),
         )
 
         def until_allowed() -> None:

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.warning_filters import IN_CLUSTER
+from podwire.emulator.host.file_access import FileAccess
 from podwire.emulator.net.sim.loop import NotSimulatedError
 from podwire.testing.instances import freezer
 from podwire.testing.instances.errors import ErrorLog, has_users_assertion
@@ -139,6 +140,7 @@ class Instance:
     resolver_files: dict[str, str] = field(default_factory=dict, repr=False)
     # The mounts of its container, parents first; none unless it replaces an image.
     mounts: list[Mount] = field(default_factory=list, repr=False)
+    access: FileAccess = field(default_factory=FileAccess, repr=False)
     # A temporary file for each of the container's files that it has used, by path, and the
     # temporary directory of its writable layer as "/".
     file_copies: dict[str, Any] = field(default_factory=dict, repr=False)

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 _READS: Final = ("os.listdir", "os.scandir", "os.chdir")
 # These need their path to exist.
 _OF_EXISTING: Final = ("os.remove", "os.rmdir", "os.chmod", "os.chown", "os.utime", "os.truncate")
+# These add an entry to a directory, or remove one.
+_OF_ENTRIES: Final = ("os.mkdir", "os.rmdir", "os.remove", "os.rename", "os.link", "os.symlink")
 
 
 @functools.cache
@@ -90,6 +92,8 @@ def _check_change(instance: Instance, event: str, args: tuple[Any, ...]) -> File
         if event in _OF_EXISTING and not exists:
             raise linux.error(linux.ENOENT, path=path)
         file.check_writable()
+        if event in _OF_ENTRIES:
+            file.check_entry()
         if event == "os.mkdir" and _caller_has("exist_ok"):
             with contextlib.suppress(FileExistsError):
                 os.mkdir(file.prepare(), args[1])

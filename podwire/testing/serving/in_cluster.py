@@ -12,6 +12,7 @@ import tempfile
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base import linux
 from podwire.emulator.base.files.descriptors import DESCRIPTORS
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
 from podwire.testing.instances.instance import State, in_pods, outside_pods
@@ -22,7 +23,7 @@ from podwire.testing.serving.default_resolvers import (
     discarding_pods_resolvers,
     note_reader,
 )
-from podwire.testing.serving.volumes import CHANGING_FLAGS, redirected
+from podwire.testing.serving.volumes import CHANGING_FLAGS, is_denied, redirected
 
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
@@ -60,12 +61,19 @@ def _path_of_copy(instance: Instance, path: str, text: str) -> str:
     return f"{DESCRIPTORS}/{instance.file_copies[path].fileno()}"
 
 
+def _to_open(instance: Instance, path: Any, *, is_change: bool) -> Any:
+    """Return the result of ``_on_host`` for a call that opens the file; raises OSError."""
+    if is_denied(instance, path, os.R_OK):
+        raise linux.error(linux.EACCES, path=os.fsdecode(path))
+    return _on_host(instance, path, is_change=is_change)
+
+
 def _open(
     instance: Instance, original: Hook, /, path: Any, flags: int, *args: Any, **options: Any
 ) -> Any:
     if instance.mounts and options.get("dir_fd") is not None:
         path = absolute(path, options["dir_fd"])
-    if (on_host := _on_host(instance, path, is_change=bool(flags & CHANGING_FLAGS))) is not path:
+    if (on_host := _to_open(instance, path, is_change=bool(flags & CHANGING_FLAGS))) is not path:
         flags &= ~os.O_NOFOLLOW  # the path of a descriptor is a link, unlike the pod's file
     return original(on_host, flags, *args, **options)
 
@@ -74,7 +82,7 @@ def _open_file(
     instance: Instance, original: Hook, /, file: Any, mode: Any = "r", *args: Any, **options: Any
 ) -> Any:
     is_change = isinstance(mode, str) and not {*mode}.isdisjoint("wax+")
-    return original(_on_host(instance, file, is_change=is_change), mode, *args, **options)
+    return original(_to_open(instance, file, is_change=is_change), mode, *args, **options)
 
 
 def _stat(instance: Instance, original: Hook, /, path: Any, **options: Any) -> Any:
@@ -83,6 +91,12 @@ def _stat(instance: Instance, original: Hook, /, path: Any, **options: Any) -> A
     if (on_host := _on_host(instance, path)) is not path:
         options.pop("follow_symlinks", None)
     return original(on_host, **options)
+
+
+def _access(instance: Instance, original: Hook, /, path: Any, mode: int, **options: Any) -> Any:
+    if options.get("dir_fd") is None and is_denied(instance, path, mode):
+        return False
+    return original(_on_host(instance, path), mode, **options)
 
 
 def _with_paths(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
@@ -102,7 +116,7 @@ IN_CLUSTER: Final = PatchSet(
         "io: open": in_pods(_open_file),
         "os: open": in_pods(_open),
         "os: stat lstat": in_pods(_stat),
-        "os: access": in_pods(_with_paths),
+        "os: access": in_pods(_access),
         "ssl.SSLContext: load_verify_locations": in_pods(_with_paths),
         "kubernetes.client.Configuration: set_default get_default_copy": in_pods(_own_default),
         "kubernetes.client.Configuration: get_default": in_pods(_own_default),

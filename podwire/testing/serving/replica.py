@@ -38,7 +38,7 @@ from podwire.testing.serving.network.tcp_transport import (
 from podwire.testing.serving.network.unhooked import explain_unhooked_accept
 from podwire.testing.serving.process import Process
 from podwire.testing.serving.supervision import ProgramRecord
-from podwire.testing.serving.volumes import mounts_for
+from podwire.testing.serving.volumes import access_for, mounts_for
 
 if TYPE_CHECKING:
     import ssl
@@ -377,6 +377,7 @@ class Replica:
         instance.variables, instance.account = environment["variables"], environment["account"]
         instance.resolver_files = environment["resolver_files"]
         instance.mounts = mounts_for(environment["mounts"])
+        instance.access = access_for(environment["access"])
         if instance.mounts:
             guard_files()
         try:

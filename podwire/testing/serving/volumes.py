@@ -15,6 +15,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base import linux
+from podwire.emulator.host.file_access import FileAccess
 from podwire.emulator.host.mounts import (
     KERNEL_DIRECTORIES,
     LAYER,
@@ -57,6 +58,11 @@ def mounts_for(reported: Iterable[Sequence[Any]]) -> list[Mount]:
     return sorted({each.path: each for each in (*added, *mounts)}.values())
 
 
+def access_for(reported: Sequence[Any]) -> FileAccess:
+    """Return the denials of an instance, whose working directory and home stay writable."""
+    return FileAccess(*reported).with_open(os.getcwd(), os.path.expanduser("~"))
+
+
 class File(NamedTuple):
     """An absolute path in a container.  Call its methods outside pods, where no hook applies."""
 
@@ -84,9 +90,16 @@ class File(NamedTuple):
         if self.mount.is_read_only:
             raise linux.error(linux.EROFS, path=self.path)
 
+    def check_entry(self) -> None:
+        """Raise EACCES unless the container's user may create, rename or delete it."""
+        if not self.instance.access.may_change_entry(self.path):
+            raise linux.error(linux.EACCES, path=self.path)
+
     def prepare(self) -> str:
         """Return the place at which it can be created or changed; raises OSError."""
         self.check_writable()
+        if not os.path.lexists(self.visible()):
+            self.check_entry()
         if not self.mount.shows_host:
             return self.own
         if not os.path.isdir(self._replace(path=os.path.dirname(self.path)).visible()):
@@ -151,6 +164,17 @@ def find(instance: Instance, path: Any) -> File | None:
     absolute = os.path.abspath(os.path.join(start, os.fsdecode(path)))
     mount = mount_of(instance.mounts, absolute)
     return None if mount.is_of_host else File(instance, absolute, mount)
+
+
+def is_denied(instance: Instance, path: Any, mode: int) -> bool:
+    """Return whether the container's user lacks a permission; ``mode`` is as for ``os.access``."""
+    access = instance.access
+    denied = [
+        *(access.unreadable_files if mode & os.R_OK else ()),
+        *(access.closed_directories if mode & os.W_OK else ()),
+    ]
+    file = find(instance, path) if denied else None
+    return file is not None and file.path in denied
 
 
 def redirected(instance: Instance, path: Any, *, is_change: bool = False) -> Any:

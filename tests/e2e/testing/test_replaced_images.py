@@ -14,8 +14,18 @@ import pytest
 from aiohttp import web
 
 from podwire import Cluster
+from tests.support import denied_files
 from tests.support.cluster.joined_programs import skip_without_namespaces
-from tests.support.workloads import claim, config_map, container, deployment, job, server, service
+from tests.support.workloads import (
+    claim,
+    config_map,
+    container,
+    deployment,
+    job,
+    secret,
+    server,
+    service,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -157,6 +167,38 @@ async def test_a_host_program_has_a_writable_layer_or_a_read_only_root(
         assert (await cluster.exec("deployment/moved", "cat", *both, check=True)).stdout == "xx"
     assert (project / "orders").read_text() == "image "
     assert not any(map(os.path.exists, private))
+
+
+async def test_a_host_program_has_the_ids_and_permissions_of_its_user(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    expected = {
+        "id user4321": "4321:77 True",
+        "write /var/log/podwire.log": "EACCES",
+        "mkdir /podwire-data": "EACCES",
+        "remove /etc/passwd": "EACCES",
+        "read /podwire/private/key": "EACCES",
+        "read /podwire/key": "EACCES",
+        "write /podwire/node/a": "EROFS",
+        "write /podwire/node/own/a": "ok",
+        "read /podwire/public/key": "ok",
+        "write /podwire/scratch/a": "ok",
+        "write /podwire-app/a": "ok",
+        "write podwire-file": "ok",
+        "write /tmp/podwire-file": "ok",
+        "write /dev/shm/podwire-file": "ok",
+    }
+    security, results = {"runAsUser": 4321, "runAsGroup": 77}, tmp_path / "results"
+    prepare = "mkdir /podwire/node/own; chown 4321 /podwire/node/own"
+    manifest = denied_files.attempting_job("denied", [*expected], results, security, prepare)
+    (project := tmp_path / "project").mkdir()
+    mode_on_host = os.stat("/var/log").st_mode
+    argv = [sys.executable, "-P", denied_files.__file__]
+    async with cluster.run(argv, image="denied", cwd=project):
+        await cluster.apply([secret("keys", key="k"), manifest])
+        await cluster.wait("job/denied")
+    assert json.loads(results.read_text()) == expected
+    assert os.stat("/var/log").st_mode == mode_on_host
 
 
 async def test_coverage_is_measured_under_a_read_only_root(

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.outside_container import OutsideContainer
 from podwire.agents.kubelet.replaced_images import variables_of
+from podwire.agents.kubelet.replaced_users import file_access_of
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import HANG
@@ -156,5 +157,6 @@ def _with_environment(
         "account": account,
         "resolver_files": {path: read_text(files.read, path) for path in RESOLVER_FILES},
         "mounts": worker.mounts_of(container),
+        "access": file_access_of(container),
     }
     return {**report, "environment": environment}

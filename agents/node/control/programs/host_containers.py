@@ -4,7 +4,7 @@ The program's keeper (``cluster/client/program_keeper.py``) has joined the pod, 
 program when the kubelet starts the container.  For each run they exchange these messages:
 
     keeper → node   {"offer", "programs"} the keeper can start the program, and these commands
-    node → keeper   {"start", "env", "account", "mounts"}   with what the container provides
+    node → keeper   {"start", "env", "account", "mounts", "access"}   what the container provides
     keeper → node   {"entered": INODE}    its process is in the pod, in this mount namespace
     node → keeper   {"go"}                a fault that comes later will find the process
     keeper → node   {"started"}, then {"stream", "data"} for the log
@@ -28,6 +28,7 @@ import msgpack
 
 from podwire.agents.kubelet.container import EXIT_KILLED, Container
 from podwire.agents.kubelet.replaced_images import variables_of
+from podwire.agents.kubelet.replaced_users import file_access_of
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.control.program_annotations import HOST_PROGRAM
@@ -199,7 +200,8 @@ class HostContainer(Container):
         env = {name: text for name, text in self.env.items() if name.startswith("KUBERNETES_")}
         env = variables_of(self) if self.rule else env
         mounts = self._keeper.worker.mounts_of(self)
-        self._keeper.send(start=True, env=env, account=account, mounts=mounts)
+        access = file_access_of(self)
+        self._keeper.send(start=True, env=env, account=account, mounts=mounts, access=access)
 
     async def _report_ready(self) -> None:
         """Make the pod Ready as soon as the program listens on the port that the pod names."""
