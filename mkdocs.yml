@@ -173,6 +173,4 @@ nav:
       - benchmarks.md
       - evaluation.md
       - repository/SECURITY.md
-      - upgrading.md
       - repository/CHANGELOG.md
-not_in_nav: /upgrading-archive.md

@@ -9,8 +9,8 @@ and `code spans` are not checked.  In tests/, the names of test functions are ch
 line that imitates a real program, put ``wording: allow`` in a comment on that line.
 
 The README and the manual describe the current product, so they may name neither a release of
-Podwire nor a commit.  The exceptions are the pages on upgrading, code blocks, and "at commit HASH"
-in the introduction of a page of measurements.
+Podwire nor a commit.  The exceptions are code blocks, and "at commit HASH" in the introduction of
+a page of measurements.
 """
 
 from __future__ import annotations
@@ -65,8 +65,6 @@ TEST_NAME_TERMS: Final = TERMS | {
     "processors?": "CPU",
 }
 ALLOW: Final = "wording: allow"
-UPGRADING: Final = "docs/upgrading.md"
-UPGRADING_ARCHIVE: Final = "docs/upgrading-archive.md"
 MEASUREMENTS: Final = ("docs/benchmarks.md", "docs/evaluation.md")
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
@@ -152,9 +150,7 @@ def check(path: str, text: str) -> list[NonStandardWord]:
     else:
         found = _in_text(path, text)
     words = list(found)
-    if path == "README.md" or (
-        name.match("docs/*.md") and path not in (UPGRADING, UPGRADING_ARCHIVE)
-    ):
+    if path == "README.md" or name.match("docs/*.md"):
         words += _releases_and_commits(path, text)
     if name.suffix in (".py", ".js") and path != OWN_TEST:
         words = _with_banned_words(words, path, text)
@@ -171,7 +167,7 @@ def _releases_and_commits(path: str, text: str) -> Iterator[NonStandardWord]:
     for match in _RELEASE_OR_COMMIT.finditer(text):
         line = text.count("\n", 0, match.start()) + 1
         found = " ".join(match[0].split())
-        yield NonStandardWord(path, line, found, f"{UPGRADING} or the changelog for history")
+        yield NonStandardWord(path, line, found, "the changelog for history")
 
 
 def _with_banned_words(known: list[NonStandardWord], path: str, text: str) -> list[NonStandardWord]:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pathlib import Path
 
-# They describe earlier releases, or the work on Podwire itself.
-_OTHER_PAGES: Final = ("upgrading", "upgrading-archive", "test-suite", "common-changes")
+# They describe the work on Podwire itself or, in a checkout of 0.7.0, earlier releases.
+_OTHER_PAGES: Final = ("test-suite", "common-changes", "upgrading", "upgrading-archive")
 _FENCE: Final = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 

@@ -133,12 +133,11 @@ def test_the_command_reports_file_line_and_standard_term(
     assert wording.main([str(tmp_path / "missing.md")], tmp_path) == 2
 
 
-def test_releases_and_commits_belong_to_upgrading_and_the_changelog() -> None:
+def test_releases_and_commits_belong_to_the_changelog() -> None:
     text = "As in 0.3.0.\nFaster than `9278417b`\nand release 0.4.1.\n"
     for path in ("README.md", "docs/a.md", "docs/benchmarks.md"):
         assert found(path, text) == [(1, "0.3.0"), (2, "9278417b"), (3, "release 0.4.1")]
-    for path in ("docs/upgrading.md", "docs/upgrading-archive.md", "CHANGELOG.md"):
-        assert found(path, text) == []
+    assert found("CHANGELOG.md", text) == []
 
 
 def test_addresses_numbers_and_code_blocks_are_not_history() -> None:
