@@ -321,7 +321,7 @@ class Network:
         return None
 
     async def mark_supplied(self, etcd: EtcdClient, env: RoleEnv) -> None:
-        """Mark what a release without a cluster record has supplied, with ``systemPods: true``."""
+        """Mark the supplied objects of a stored cluster that has system pods but no record."""
 
     async def add_family(self, etcd: EtcdClient) -> None:
         """Add the second IP family to the stored state, before the nodes restart with it."""
