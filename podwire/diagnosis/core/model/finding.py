@@ -70,7 +70,6 @@ class FindingKind(StrEnum):
     BRIDGE_NF_CALL = "bridge-nf-call"  # Bridged packets bypass iptables.
     # Routes, addresses and tunnels
     ROUTE_MISSING = "route-missing"  # A machine or pod lacks a route.
-    POD_ROUTE_MISSING = "pod-route-missing"  # Now reported as route-mismatch.
     NO_DEFAULT_ROUTE = "no-default-route"  # A node has no default route.
     STRAY_ROUTE = "stray-route"  # A route misdirects or discards packets.
     ROUTING_LOOP = "routing-loop"  # Routers or nodes forward packets in a loop.
@@ -85,11 +84,9 @@ class FindingKind(StrEnum):
     ADDRESS_MISSING = "address-missing"  # A running pod has lost its address.
     WRONG_NEIGHBOUR = "wrong-neighbour"  # A neighbor entry has a wrong MAC address.
     NO_NEIGHBOUR = "no-neighbour"  # Nothing replies to ARP or neighbor discovery for an address.
-    FDB_MISSING = "fdb-missing"  # Now reported as fdb-mismatch.
     WRONG_TUNNEL_END = "wrong-tunnel-end"  # A tunnel leads to a wrong address.
     TUNNEL_MISMATCH = "tunnel-mismatch"  # The two ends of a tunnel disagree.
     BAD_CHECKSUM = "bad-checksum"  # VXLAN packets have a wrong checksum.
-    NO_TUNNEL = "no-tunnel"  # Now reported as no-tunnel-across-router.
     # Kernel state that differs from what a daemon wants
     DEVICE_MISMATCH = "device-mismatch"  # A device or its settings.
     ADDRESS_MISMATCH = "address-mismatch"  # An address.
