@@ -128,6 +128,9 @@ nav:
           - cli.md
           - cluster-file.md
           - python-api.md
+          - node-api.md
+          - topology-api.md
+          - reach-api.md
           - extension-api.md
       - Features and limits:
           - features.md

@@ -1,4 +1,4 @@
-"""Generates docs/python-api.md and extension-api.md from the public API's docstrings."""
+"""Generates the pages docs/*-api.md from the public API's docstrings."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import inspect
 import itertools
 import re
 import textwrap
-from typing import TYPE_CHECKING, Any, Final, get_args
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, get_args
 
 import podwire
 from docs.tools import markdown_text as md
@@ -22,15 +22,36 @@ from podwire.testing import objects, observed, schedule, sync
 from podwire.testing.serving import programs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from types import ModuleType
 
+MAIN_PAGE: Final = "python-api.md"
 INTRODUCTION: Final = """\
+Most tests need only the following methods of [`Cluster`](#podwirecluster), so this page begins with
+them. The fixture [`podwire_cluster`](#podwire_cluster) provides the cluster, and
+[Integration tests](testing.md) has examples."""
+OTHER_NAMES: Final = """\
+The rest of the page has `Cluster`'s arguments and other methods, the [result types](#result-types)
+and the [pytest plugin](#pytest-fixtures). [Nodes and captures](node-api.md),
+[the topology and its events](topology-api.md) and [`podwire.reach`](reach-api.md) have separate
+pages."""
+PUBLIC_API: Final = """\
 Podwire's public API is the module `podwire` with the pytest plugin, and two modules for extensions:
 [`podwire.networks` and `podwire.images`](extension-api.md). Every type on this page can be imported
 from `podwire`. If a later release changes one of these names, its [changelog](../CHANGELOG.md) has
-the upgrade step. All other modules are internal and may change. For an introduction with examples,
-see [Integration tests](testing.md)."""
+the upgrade step. All other modules are internal and may change."""
+# The methods of Cluster that the test suite of a typical application needs, by section.
+COMMON_METHODS: Final = {
+    "Running your code": ("serve", "run"),
+    "Sending requests": ("session", "call", "network"),
+    "Managing objects": ("apply", "get", "delete"),
+    "Waiting and checking": ("wait", "until", "history"),
+    "Injecting faults": (
+        *("cut", "impair", "reset", "crash", "poweroff", "hang", "slow"),
+        *("rollout_restart", "drain"),
+    ),
+    "Combining faults": ("schedule", "chaos"),
+}
 EXTENSIONS: Final = """\
 These modules are for authors of [pod networks](networks.md) and
 [images](workloads.md#writing-a-custom-image). A type that
@@ -38,48 +59,21 @@ appears in a signature but has no section here is internal: use the values that 
 not import it. For tests, see the [Python API](python-api.md)."""
 RESULTS: Final = (
     observed.Completed,
-    observed.Trace,
     podwire.InjectedFault,
+    podwire.AsyncioNetwork,
+    podwire.Chaos,
+    podwire.Replica,
+    podwire.History,
+    podwire.Operation,
+    observed.Trace,
     observed.Hop,
-    podwire.Subnet,
-    podwire.Route,
-    podwire.Session,
-    podwire.NodeEvent,
     podwire.Matrix,
     podwire.Finding,
     podwire.Change,
     podwire.FindingKind,
     podwire.Depth,
     podwire.Subject,
-    podwire.Reachability,
-    podwire.Connection,
-    podwire.FlowResult,
-    podwire.ReachFinding,
-    podwire.PolicyChange,
-    podwire.CapturedPacket,
-    podwire.ProtocolMessage,
     sync.Response,
-    topology.Topology,
-    topology.Machine,
-    topology.Interface,
-    topology.Address,
-    topology.Segment,
-    podwire.Prefix,
-    topology.Link,
-    topology.ActiveFault,
-    faults.LinkFault,
-    faults.ProcessFault,
-    faults.Incident,
-    faults.Target,
-    faults.Impairment,
-    podwire.DropOrigin,
-    *get_args(events.Event),
-    podwire.AsyncioNetwork,
-    podwire.Chaos,
-    podwire.Replica,
-    podwire.History,
-    podwire.Operation,
-    podwire.SyncNode,
     podwire.SyncProcess,
 )
 ERRORS: Final = (
@@ -93,14 +87,87 @@ ERRORS: Final = (
 ALIASES: Final = {
     api_objects: ("Object",),
     objects: ("Manifest",),
-    addr: ("Addr",),
-    events: ("Event",),
-    faults: ("Fault",),
-    topology: ("Kind", "Role", "State"),
     programs: ("Program", "AsgiApp", "WsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
-    reach_run: ("ReachInput",),
-    reach_report: ("Verdict",),
+}
+
+
+class Topic(NamedTuple):
+    """A part of the API that few tests need, and that therefore has a separate page."""
+
+    title: str
+    introduction: str
+    # The methods of Cluster that belong to the topic.
+    methods: tuple[str, ...]
+    # Its functions and classes in the module podwire, except for the result types.
+    names: tuple[str, ...]
+    results: tuple[type, ...]
+    aliases: Mapping[ModuleType, tuple[str, ...]]
+
+
+TOPICS: Final = {
+    "node-api.md": Topic(
+        title="Node API",
+        introduction="This part of the [Python API](python-api.md) reads a node's subnets, routes "
+        "and sessions, and captures packets. [The guide](network-state.md) has examples.",
+        methods=("node", "capture"),
+        names=("Node",),
+        results=(
+            podwire.Subnet,
+            podwire.Route,
+            podwire.Session,
+            podwire.NodeEvent,
+            podwire.CapturedPacket,
+            podwire.ProtocolMessage,
+            podwire.SyncNode,
+        ),
+        aliases={},
+    ),
+    "topology-api.md": Topic(
+        title="Topology API",
+        introduction="This part of the [Python API](python-api.md) lists a cluster's machines, "
+        "links and active faults, and follows their changes.",
+        methods=("topology", "events"),
+        names=(),
+        results=(
+            topology.Topology,
+            topology.Machine,
+            topology.Interface,
+            topology.Address,
+            topology.Segment,
+            podwire.Prefix,
+            topology.Link,
+            topology.ActiveFault,
+            faults.LinkFault,
+            faults.ProcessFault,
+            faults.Incident,
+            faults.Target,
+            faults.Impairment,
+            podwire.DropOrigin,
+            *get_args(events.Event),
+        ),
+        aliases={
+            addr: ("Addr",),
+            events: ("Event",),
+            faults: ("Fault",),
+            topology: ("Kind", "Role", "State"),
+        },
+    ),
+    "reach-api.md": Topic(
+        title="Reach API",
+        introduction="This part of the [Python API](python-api.md) finds the connections that "
+        "manifests allow. [The guide](reach.md) has examples.",
+        methods=(),
+        names=("reach",),
+        results=(
+            podwire.Reachability,
+            podwire.Connection,
+            podwire.FlowResult,
+            podwire.ReachFinding,
+            podwire.PolicyChange,
+        ),
+        aliases={reach_run: ("ReachInput",), reach_report: ("Verdict",)},
+    ),
 }
 # Members that only Podwire itself calls, although their names have no underscore.
 INTERNAL: Final = frozenset(
@@ -134,23 +201,82 @@ SUMMARIES: Final = {"DaemonEnv": "A function that returns the `RoleEnv` of a dae
 SIGNATURE_WIDTH: Final = 80
 
 
-def generate() -> str:
-    """Return the page."""
-    blocks = ["# Python API", md.notice("docstrings"), md.paragraph(INTRODUCTION)]
+def generate() -> dict[str, str]:
+    """Return the pages of the module ``podwire``, by their names in docs/."""
+    pages = {MAIN_PAGE: md.page(_main_page())}
+    pages |= {name: md.page(_topic_page(topic)) for name, topic in TOPICS.items()}
+    return {name: _link_across(name, pages) for name in pages}
+
+
+def _main_page() -> Iterator[str]:
+    yield from ("# Python API", md.notice("docstrings"), md.paragraph(INTRODUCTION))
+    rows = [
+        (task, ", ".join(f"[`{name}`](#cluster{name})" for name in names))
+        for task, names in COMMON_METHODS.items()
+    ]
+    yield md.table(("Task", "Methods"), rows)
+    yield from map(md.paragraph, (OTHER_NAMES, PUBLIC_API))
+    for task, names in COMMON_METHODS.items():
+        yield f"## {task}"
+        yield from _methods(podwire.Cluster, names)
     for name in podwire.__all__:
-        found = getattr(podwire, name)
-        if found in (*RESULTS, *ERRORS) or any(name in names for names in ALIASES.values()):
-            continue
-        blocks.append(f"## podwire.{name}")
-        blocks += _class(found) if isinstance(found, type) else _function(found, name)
-    blocks.append("## Result types")
-    for result in RESULTS:
-        blocks += _result(result)
-    blocks += ["## Type aliases", md.fenced("\n".join(_aliases()), "python"), "## Errors"]
+        if not _is_described_elsewhere(name):
+            yield from _public_name(name)
+    yield from _types(RESULTS, ALIASES)
+    yield "## Errors"
     for error in ERRORS:
-        blocks += [f"### {error.__name__}", _docstring(error.__doc__)]
-        blocks.append(f"Base: `{_public_base(error).__name__}`.")
-    return md.page([*blocks, *_pytest_plugin()])
+        yield from (f"### {error.__name__}", _docstring(error.__doc__))
+        yield f"Base: `{_public_base(error).__name__}`."
+    yield from _pytest_plugin()
+
+
+def _topic_page(topic: Topic) -> Iterator[str]:
+    yield from (f"# {topic.title}", md.notice("docstrings"))
+    yield md.paragraph(f"{topic.introduction} Every type here can be imported from `podwire`.")
+    if topic.methods:
+        yield "## Methods of Cluster"
+        yield from _methods(podwire.Cluster, topic.methods)
+    for name in topic.names:
+        yield from _public_name(name)
+    yield from _types(topic.results, topic.aliases)
+
+
+def _is_described_elsewhere(name: str) -> bool:
+    """Report whether a public name is a result type, an error, an alias or part of a topic."""
+    types = [*RESULTS, *ERRORS]
+    names = [*itertools.chain(*ALIASES.values())]
+    for topic in TOPICS.values():
+        types += topic.results
+        names += itertools.chain(topic.names, *topic.aliases.values())
+    return name in names or getattr(podwire, name) in types
+
+
+def _public_name(name: str) -> Iterator[str]:
+    found = getattr(podwire, name)
+    yield f"## podwire.{name}"
+    yield from _class(found) if isinstance(found, type) else _function(found, name)
+
+
+def _types(results: Sequence[type], aliases: Mapping[ModuleType, Sequence[str]]) -> Iterator[str]:
+    yield "## Result types"
+    for result in results:
+        yield from _result(result)
+    if aliases:
+        yield from ("## Type aliases", md.fenced("\n".join(_aliases(aliases)), "python"))
+
+
+def _link_across(name: str, pages: Mapping[str, str]) -> str:
+    """Return a page whose links to ``#anchor`` name the other page that has that heading."""
+    text = pages[name]
+    for other in pages:
+        for anchor in _anchors(pages[other]) - _anchors(pages[name]):
+            text = text.replace(f"](#{anchor})", f"]({other}#{anchor})")
+    return text
+
+
+def _anchors(page: str) -> set[str]:
+    headings = re.findall(r"^#+ (.*)", page, re.MULTILINE)
+    return {each.lower().replace(".", "").replace(" ", "-") for each in headings}
 
 
 def generate_extensions() -> str:
@@ -305,10 +431,19 @@ def _class(cls: type) -> Iterator[str]:
         if isinstance(member, property)
     }
     yield md.table(("Attribute", "Description"), [(md.code(a), b) for a, b in attributes.items()])
-    for name, member in members.items():
-        if not isinstance(member, property):
-            yield f"### {cls.__name__}.{name}"
-            yield from _function(getattr(cls, name), name)
+    methods = [name for name, member in members.items() if not isinstance(member, property)]
+    if cls is podwire.Cluster:
+        described = set[str]().union(
+            *COMMON_METHODS.values(), *(topic.methods for topic in TOPICS.values())
+        )
+        methods = [name for name in methods if name not in described]
+    yield from _methods(cls, methods)
+
+
+def _methods(cls: type, names: Sequence[str]) -> Iterator[str]:
+    for name in names:
+        yield f"### {cls.__name__}.{name}"
+        yield from _function(getattr(cls, name), name)
 
 
 def _derived_from_cluster() -> str:
@@ -352,8 +487,8 @@ def _result(cls: type) -> Iterator[str]:
         yield md.table(("Attribute", "Description"), rows)
 
 
-def _aliases() -> Iterator[str]:
-    for module, names in ALIASES.items():
+def _aliases(aliases: Mapping[ModuleType, Sequence[str]]) -> Iterator[str]:
+    for module, names in aliases.items():
         nodes = ast.walk(ast.parse(inspect.getsource(module)))
         found = {ast.unparse(n.targets[0]): n for n in nodes if isinstance(n, ast.Assign)}
         yield from (ast.unparse(found[name]) for name in names)

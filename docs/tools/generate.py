@@ -30,7 +30,7 @@ def generated() -> dict[str, str]:
     return {
         **{name: timer_reference.generate(_read(name), timers[name]) for name in timers},
         "docs/cli.md": cli_reference.generate(),
-        "docs/python-api.md": api_reference.generate(),
+        **{f"docs/{name}": text for name, text in api_reference.generate().items()},
         "docs/extension-api.md": api_reference.generate_extensions(),
         "docs/cluster-file.md": cluster_reference.generate(_read("docs/cluster-file.md"), schema),
         "docs/features.md": limit_reference.generate(features, limit_reference.read_limits()),

@@ -30,15 +30,15 @@ def record(checkout: Checkout) -> list[str]:
 
 
 def _documented_names(checkout: Checkout) -> Iterator[str]:
-    for page in ("python-api.md", "extension-api.md"):
+    for page in sorted(checkout.path.glob("docs/*-api.md")):
         module = "podwire"
-        text = (checkout.path / "docs" / page).read_text().partition("\n## pytest fixtures")[0]
+        text = page.read_text().partition("\n## pytest fixtures")[0]
         for _, heading, body in _SECTION.findall(text):
             if heading in ("podwire.networks", "podwire.images"):
                 module = heading
             elif heading == "Type aliases":
                 yield from (f"{module} {name}" for name in re.findall(r"^(\w+) =", body, re.M))
-            elif heading not in ("Result types", "Errors"):
+            elif heading != "Errors" and " " not in heading:  # the others group several names
                 name = heading.removeprefix("podwire.")
                 yield from (f"{module} {each}" for each in _names(name, body))
 

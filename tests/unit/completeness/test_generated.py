@@ -13,7 +13,7 @@ import typing
 import pytest
 
 import podwire
-from docs.tools import ROOT, cli_reference, cluster_reference, limit_reference
+from docs.tools import ROOT, api_reference, cli_reference, cluster_reference, limit_reference
 from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
 from podwire.agents import networks
@@ -28,6 +28,11 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def files() -> dict[str, str]:
     return generated()
+
+
+@pytest.fixture(scope="module")
+def api_pages(files: dict[str, str]) -> list[str]:
+    return [files[f"docs/{name}"] for name in (api_reference.MAIN_PAGE, *api_reference.TOPICS)]
 
 
 def section(page: str, heading: str) -> str:
@@ -70,12 +75,12 @@ def test_the_cli_reference_does_not_depend_on_the_environment(
 
 
 @pytest.mark.parametrize("cls", [Cluster, SyncCluster])
-def test_the_api_reference_describes_every_public_member(files: dict[str, str], cls: type) -> None:
-    page = files["docs/python-api.md"]
+def test_the_api_reference_describes_every_public_member(api_pages: list[str], cls: type) -> None:
+    page = "".join(api_pages)
     internal = {"begin", "begin_to_stop", "give_up"}
     for name in {name for name in dir(cls) if not name.startswith("_")} - internal:
         if cls is SyncCluster and name in DERIVED:
-            assert f"[`{name}`](#" in section(page, "podwire.SyncCluster")
+            assert f"[`{name}`](" in section(page, "podwire.SyncCluster")
             assert f"### SyncCluster.{name}\n" not in page
         elif isinstance(getattr(cls, name), property):
             assert f"| `{name}: " in section(page, f"podwire.{cls.__name__}")
@@ -83,10 +88,11 @@ def test_the_api_reference_describes_every_public_member(files: dict[str, str], 
             signature, _, text = section(page, f"{cls.__name__}.{name}").partition("\n```\n")
             assert re.search(rf"def {name}(\[\w+\])?\(", signature)
             assert text.strip(), f"{cls.__name__}.{name} has no docstring"
+            assert page.count(f"### {cls.__name__}.{name}\n") == 1
 
 
-def test_every_type_in_the_api_reference_can_be_imported(files: dict[str, str]) -> None:
-    page = files["docs/python-api.md"]
+def test_every_type_in_the_api_reference_can_be_imported(api_pages: list[str]) -> None:
+    page = "".join(api_pages)
     code = re.findall(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
     code += re.findall(r"^\| (?:`|<code>)(.*?) \|", page, re.MULTILINE)
     names = set(re.findall(r"(?<![\w.\"'])[A-Z][a-z]\w+", "\n".join(code)))
@@ -96,10 +102,11 @@ def test_every_type_in_the_api_reference_can_be_imported(files: dict[str, str]) 
     assert all(hasattr(podwire, name) for name in podwire.__all__)
 
 
-def test_every_public_type_alias_is_listed_as_an_alias(files: dict[str, str]) -> None:
+def test_every_public_type_alias_is_listed_as_an_alias(api_pages: list[str]) -> None:
     """A ``Callable[...]`` is callable, but ``inspect.signature`` of it depends on the Python."""
     aliases = {name for name in podwire.__all__ if typing.get_origin(getattr(podwire, name))}
-    listed = re.findall(r"^(\w+) = ", section(files["docs/python-api.md"], "Type aliases"), re.M)
+    sections = [section(page, "Type aliases") for page in api_pages if "# Type aliases" in page]
+    listed = re.findall(r"^(\w+) = ", "".join(sections), re.M)
     assert "WsgiApp" in aliases
     assert aliases <= set(listed)
 
