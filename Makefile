@@ -190,7 +190,7 @@ test-newest: setup ## Test with the newest allowed versions of the dependencies
 # The tests in the README and in the guides, as their readers run them.
 readme-examples: setup
 	$(PYTEST) tests/e2e/docs/test_documented_commands.py tests/e2e/docs/test_testing_guides.py \
-	  -k "guide_on_tests or a_guide_passes"
+	  -k "guide_on_tests or readmes_project or guide_to_virtual_time"
 
 # Virtual time and the README's examples on macOS.  On Linux, tests/support/macos imitates it.
 MACOS_PATHS = tests/sim tests/unit/emulator/base/test_linux.py tests/unit/emulator/net/stack tests/unit/emulator/userland \

@@ -109,6 +109,7 @@ nav:
       - Testing:
           - serving.md
           - own-manifests.md
+          - shared-cluster.md
           - attached-tests.md
           - network-state.md
           - test-reports.md

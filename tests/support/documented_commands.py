@@ -65,7 +65,7 @@ def parse(markdown: str) -> Page:
             case "python":
                 python.append(body)
             case "yaml":
-                yaml.safe_load(body)
+                list(yaml.safe_load_all(body))
             case _:
                 raise ValueError(f"neither commands, their output, nor Python:\n{block[0]}")
     return Page(tuple(steps), tuple(python))

@@ -31,6 +31,17 @@ def listings(language: str, page: str, heading: str | None = None) -> list[str]:
     return bodies
 
 
+def readme_project() -> dict[str, str]:
+    """Return the README's application, its manifests and its tests, by their file names."""
+    application, test, gossip_test = listings("python", "../README")
+    return {
+        "prices.py": application,
+        "prices.yaml": listing("yaml", "../README"),
+        "test_prices.py": test,
+        "test_gossip.py": gossip_test,
+    }
+
+
 def assert_shown(output: str, page: str, heading: str | None = None) -> None:
     """Require that the section's ``text`` block is an excerpt of the output."""
     shown = listing("text", page, heading)

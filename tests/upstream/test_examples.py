@@ -1,4 +1,4 @@
-"""The README's examples and a user's test suite, on the oldest and the newest tested version."""
+"""The first examples and a user's test suite, on the oldest and the newest tested version."""
 
 from __future__ import annotations
 
@@ -63,10 +63,11 @@ def test_the_quick_start(version: str, home: Path) -> None:
 
 
 @pytest.mark.thorough(
-    repeats="tests/e2e/docs/test_documented_commands.py::test_the_readme_works_on_a_laptop"
+    repeats="tests/e2e/docs/test_documented_commands.py::test_the_guide_on_tests_passes_as_one_file"
 )
 def test_the_pytest_example(version: str, home: Path, tmp_path: Path) -> None:
-    example = read(README).python[0]  # the second needs virtual time
+    # The README's test replaces an image, which needs the built-in control plane.
+    example = read("docs/testing.md").python[0]
     (file := tmp_path / "test_example.py").write_text(example)
     done = run_pytest(Podwire(home, "unused"), file, version)
     assert done.code == 0, done.out

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import sys
 from typing import TYPE_CHECKING, Final
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from tests.support.documented_commands import Page, matches, parse
+from tests.support.guide_sections import readme_project
 from tests.support.harness import Done, Podwire
 from tests.support.laptops import KINDS, laptop
 from tests.support.paths import ROOT
@@ -149,28 +151,30 @@ def test_the_presets_print_what_the_page_on_tutorials_shows(shell: Shell) -> Non
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_readme_works_on_a_laptop(kind: str, home: Path, tmp_path: Path) -> None:
     with laptop(home, kind) as host:
-        assert "$ podwire trace" in follow(read(README), "built-in", Shell(home, host))
-        run_python_examples(README, host, tmp_path)
+        shell = Shell(home, host)
+        assert "$ podwire trace" in follow(read(README), "built-in", shell)
+        for name, text in readme_project().items():
+            (tmp_path / name).write_text(text)
+        shell.directory = tmp_path
+        done = shell.type(shlex.join(PYTEST))
+        assert done.code == 0, done.out
+        assert "2 passed" in done.out
 
 
 def test_the_python_example_of_reach_passes(home: Path, tmp_path: Path) -> None:
-    run_python_examples(REACH, Podwire(home, "podwire"), tmp_path)
-
-
-def run_python_examples(page: str, podwire: Podwire, tmp_path: Path) -> None:
-    examples = read(page).python
+    examples = read(REACH).python
     paths = [tmp_path / f"test_example_{number}.py" for number in range(len(examples))]
     assert paths
     for path, example in zip(paths, examples, strict=True):
         path.write_text(example.replace('"examples/', f'"{ROOT}/examples/'))
-    done = podwire.run([*PYTEST, *map(str, paths)])
+    done = Podwire(home, "podwire").run([*PYTEST, *map(str, paths)])
     assert f"{len(paths)} passed" in done.out
 
 
 def test_the_guide_on_tests_passes_as_one_file(home: Path, tmp_path: Path) -> None:
     # test_testing_guides.py runs the listing that needs a second environment.
     listings = [each for each in read("docs/testing.md").python if ".venv/" not in each]
-    source = "\n\n".join(listings)
+    source = "\n\n".join([*listings, *read("docs/shared-cluster.md").python])
     path = tmp_path / "test_prices.py"
     path.write_text(source.replace('"examples/', f'"{ROOT}/examples/'))
     done = Podwire(home, "podwire").run([*PYTEST, str(path)])

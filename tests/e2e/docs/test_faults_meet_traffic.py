@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from tests.support.documented_commands import FENCE
+from tests.support.guide_sections import readme_project
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.paths import ROOT
 
@@ -66,7 +67,7 @@ def test_only_a_planted_fault_misses(tmp_path: Path) -> None:
     assert len(modules) >= 10
     files = {f"test_example_{number}.py": source for number, source in enumerate(modules)}
     files["test_planted.py"] = HEADER + as_test(MISSING)
-    _, output = run_plain_pytest(tmp_path, files, *files, "--tb=short", "-rf")
+    _, output = run_plain_pytest(tmp_path, readme_project() | files, *files, "--tb=short", "-rf")
     # The listing about reports fails on purpose.
     failed = re.findall(r"^FAILED (\S+)", output, re.MULTILINE)
     others = {each.partition("::")[2] for each in failed if not each.startswith("test_planted.py")}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from tests.support.guide_sections import assert_shown, listing, listings
+from tests.support.guide_sections import assert_shown, listing, listings, readme_project
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.paths import PEERS, ROOT
 
@@ -31,9 +31,14 @@ web.run_app(app, port=8080)
 """
 
 
-@pytest.mark.parametrize("page", ["../README", "virtual-time"])
-def test_a_guide_passes_as_one_file(page: str, tmp_path: Path) -> None:
-    source = listing("python", page)
+def test_the_readmes_project_passes(tmp_path: Path) -> None:
+    code, output = run_plain_pytest(tmp_path, readme_project(), "-W", "error")
+    assert code == 0, output
+    assert "2 passed" in output
+
+
+def test_the_guide_to_virtual_time_passes_as_one_file(tmp_path: Path) -> None:
+    source = listing("python", "virtual-time")
     code, output = run_plain_pytest(tmp_path, {"test_guide.py": source}, "-W", "error")
     assert code == 0, output
     assert f"{source.count('def test_')} passed" in output

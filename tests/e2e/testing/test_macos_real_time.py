@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shlex
 import shutil
 import sys
@@ -12,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support import macos
+from tests.support.guide_sections import readme_project
 from tests.support.harness import Podwire, wait_for
-from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -44,12 +43,16 @@ def podwire(tmp_path: Path) -> Podwire:
     return podwire
 
 
-def test_the_readmes_test_passes(podwire: Podwire, tmp_path: Path) -> None:
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.S)
-    [example] = [block for block in blocks if "def test_prices" in block]
-    (file := tmp_path / "test_prices.py").write_text(example + SECOND_TEST)
+def test_the_readmes_test_passes(
+    podwire: Podwire, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = readme_project()
+    files["test_prices.py"] += SECOND_TEST
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.chdir(tmp_path)
     options = ("--disable-plugin-autoload", "-p", "podwire.pytest_plugin", "-c", os.devnull)
-    command = [sys.executable, "-m", "pytest", *options, f"--rootdir={tmp_path}", str(file)]
+    command = [sys.executable, "-m", "pytest", *options, f"--rootdir={tmp_path}", "test_prices.py"]
     assert "2 passed" in podwire.run(command, timeout_s=240).out
 
 

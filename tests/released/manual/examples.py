@@ -29,11 +29,12 @@ _GUIDES: Final = (
     "docs/network-state.md",
     "docs/reach.md",
     "docs/serving.md",
+    "docs/shared-cluster.md",
     "docs/testing.md",
     "docs/virtual-time.md",
 )
 # The first listing of these pages is a separate file, which the others serve.
-_SERVED_MODULES: Final = {"docs/serving.md": "shop.py"}
+_SERVED_MODULES: Final = {"README.md": "prices.py", "docs/serving.md": "shop.py"}
 # The others need Compose, database servers, or minutes.
 _TESTS: Final = ("listings", "examples/own-network", "examples/testing")
 _IGNORED: Final = ("databases", "replicated", "search/test_redis_client.py")
@@ -56,6 +57,7 @@ def record(checkout: Checkout, archive: Path) -> list[str]:
     shutil.copytree(checkout.path / "examples", source / "examples", ignore=ignored)
     (source / "listings").mkdir()
     pages = read_pages(checkout.path)
+    (source / "prices.yaml").write_text("".join(listings(pages["README.md"], "yaml")))
     for path in _GUIDES:
         name = path.removeprefix("docs/").removesuffix(".md").replace("-", "_").lower()
         blocks = [*listings(pages[path], "python")]
