@@ -10,9 +10,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference
+from podwire.emulator.kube.client.meta import (
+    annotations_of,
+    is_deleting,
+    labels_of,
+    object_reference,
+)
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.metallb.allocation import (
     FALLBACK_REASON,
@@ -33,6 +38,10 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.metallb.allocation import Allocator
     from podwire.emulator.kube.metallb.model import Config
 
+# The field manager of the controllers' writes.
+MANAGER: Final = "kube-controller-manager"
+# The applications of the Services that the controllers create, which have no managedFields.
+_OWN_APPLICATIONS: Final = ("ingress-nginx", "podwire-gateway")
 FAILED: Final = "SyncLoadBalancerFailed"
 CLOUD_EVENTS: Final = ("EnsuringLoadBalancer", "EnsuredLoadBalancer", "DeletedLoadBalancer", FAILED)
 METALLB_EVENTS: Final = ("IPAllocated", "AllocationFailed", "ClearAssignment", "UnknownAddressPool")
@@ -58,6 +67,9 @@ def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
     if is_deleting(service) or spec.get("loadBalancerClass"):
         return Outcome()
     had = _pool_name(config, current) or annotations_of(service).get(FROM_POOL, "")
+    if not had and current and _has_assigned(service):
+        # The cluster file's pool has changed since then.
+        had = DEFAULT_POOL
     if spec.get("type") != "LoadBalancer":
         if not had:
             return Outcome()
@@ -92,6 +104,24 @@ def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
         *_fallback_used(service, fallback),
     )
     return Outcome(Plan(actions))
+
+
+def is_outside_pools(service: Object, config: Config) -> bool:
+    """Return whether only a Service's ``managedFields`` can show who assigned its addresses."""
+    addresses = addresses_of(service)
+    is_marked = FROM_POOL in annotations_of(service)
+    return bool(addresses) and not is_marked and not _pool_name(config, addresses)
+
+
+def _has_assigned(service: Object) -> bool:
+    """Return whether this controller was the last to write a Service's addresses."""
+    if not (entries := service["metadata"].get("managedFields")):
+        return labels_of(service).get("app.kubernetes.io/name") in _OWN_APPLICATIONS
+    return any(
+        entry.get("manager") == MANAGER
+        and dig(entry, "fieldsV1", "f:status", "f:loadBalancer", "f:ingress") is not None
+        for entry in entries
+    )
 
 
 def _keep(

@@ -9,6 +9,7 @@ from podwire.agents.controllers.loadbalancer.core import (
     CLOUD_EVENTS,
     METALLB_EVENTS,
     OWN_EVENTS,
+    is_outside_pools,
     plan_address,
     plan_counters,
 )
@@ -16,7 +17,7 @@ from podwire.agents.controllers.shared.balancer import BalancerConfig
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import key_of, labels_of, node_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NODES, SERVICES
@@ -83,9 +84,15 @@ class LoadBalancerLoop:
             return None
         if key in self._written:
             return None
+        complete = service
+        if is_outside_pools(service, self._config.current()):
+            # Informers drop managedFields.
+            complete = await self._context.client.get(
+                SERVICES, namespace_of(service), name_of(service)
+            )
         allocator = Allocator(
             self._config.current(),
-            service,
+            complete,
             labels_of(self._namespaces.lister.get("", namespace_of(service)) or {"metadata": {}}),
             functools.partial(self._holders, key),
             self._is_machine,

@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
+import pytest
+
 from podwire.agents.controllers.announcer.core import (
     Candidate,
     Cluster,
@@ -15,6 +17,8 @@ from podwire.agents.controllers.announcer.core import (
     plan_announcement,
     ranking_of,
 )
+from podwire.agents.controllers.gateway.core import proxies
+from podwire.agents.controllers.ingress import core as ingress
 from podwire.agents.controllers.loadbalancer.core import Outcome, plan_address, plan_counters
 from podwire.agents.controllers.shared.core.actions import Plan
 from podwire.emulator.kube.client.announcements import ANNOUNCED, ANNOUNCEMENT, Announcement
@@ -73,6 +77,24 @@ def test_services_that_are_deleted_or_belong_to_another_controller_are_left_alon
         read_config((), Defaults()), load_balancer(), {}, lambda _: [], lambda _: False
     )
     assert plan_address(no_pools) == Outcome()
+
+
+def test_an_address_from_an_earlier_pool_of_the_cluster_file_is_replaced() -> None:
+    service = load_balancer("192.0.2.1")
+    fields = {"f:status": {"f:loadBalancer": {"f:ingress": {}}}}
+    service["metadata"]["managedFields"] = [{"manager": "kubectl-patch", "fieldsV1": fields}]
+    assert allocate(service) == Outcome()
+    service["metadata"]["managedFields"][0]["manager"] = "kube-controller-manager"
+    addresses, _, reasons = summary(allocate(service))
+    assert addresses == ["10.9.0.1"]
+    assert "AddressChanged" in reasons
+
+
+@pytest.mark.parametrize("application", [ingress.NAME, proxies.NAME])
+def test_the_services_of_ingresses_and_gateways_follow_the_pool_too(application: str) -> None:
+    service = load_balancer("192.0.2.1")
+    service["metadata"]["labels"] = {"app.kubernetes.io/name": application}
+    assert summary(allocate(service))[0] == ["10.9.0.1"]
 
 
 def test_a_service_that_is_no_load_balancer_any_more_loses_its_address() -> None:
