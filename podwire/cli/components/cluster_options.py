@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = False) -> None:
     """Add the cluster file and the real addresses of etcd and the API server."""
     adopted = "the control plane's, or " if is_node else ""
+    endpoints = adopted or "the cluster file's, or "
     stored = "the control plane's" if is_node else "the stored cluster's"
     add_file_argument(parser)
     parser.add_argument("--cluster", metavar="NAME", help=NAME_HELP)
@@ -56,7 +57,7 @@ def add_cluster_options(parser: argparse.ArgumentParser, *, is_node: bool = Fals
     parser.add_argument(
         "--etcd-endpoints",
         metavar="URLS",
-        help=f"comma-separated URLs of etcd (default: {adopted}{DEFAULT_ETCD})",
+        help=f"comma-separated URLs of etcd (default: {endpoints}{DEFAULT_ETCD})",
     )
     add_etcd_access_options(parser)
     add_flag(parser, "is_open")

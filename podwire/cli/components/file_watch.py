@@ -18,7 +18,7 @@ from podwire.cli.components.refusals import check_restart
 from podwire.cluster.client.edits import RESTART_SIGNAL, describe_edits
 from podwire.cluster.spec.cluster_file import parse_cluster_file, stated_text
 from podwire.cluster.spec.request import topology_option
-from podwire.cluster.spec.shared_settings import stated_network
+from podwire.cluster.spec.shared_settings import stated_endpoints, stated_network
 from podwire.cluster.spec.topology_field import with_file
 from podwire.cluster.state.settings_file import stored_values
 from podwire.emulator.base.errors import UsageError
@@ -172,6 +172,8 @@ class ClusterFile(WatchedFile):
             return f"{network_option()} overrides its network.type"
         if family and family != settings.ip_family:
             return "--ip-family overrides its ipFamily"
+        if args.etcd_endpoints and stated_endpoints(text) != stated_endpoints(used.text):
+            return "--etcd-endpoints overrides its etcd.endpoints"
         return ""
 
 

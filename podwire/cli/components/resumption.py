@@ -22,6 +22,7 @@ from podwire.cli.components.refusals import check_restart
 from podwire.cli.lifecycle.up import read_file
 from podwire.cluster.spec.kept_settings import NO_CLUSTER, cluster_in_etcd, describe_kept, resuming
 from podwire.cluster.spec.restart_decision import Verdict, decide, values_of
+from podwire.cluster.spec.shared_settings import stated_endpoints
 from podwire.cluster.spec.stored_settings import settings_of_objects
 from podwire.cluster.state.home import cluster_directory
 from podwire.cluster.state.settings_file import last_settings, stored_values
@@ -58,7 +59,11 @@ class Resumption:
     def _complete(self, name: str, given: SharedSettings) -> None:
         self._name = name
         self._last = last_settings(cluster_directory(self._name)) or NO_CLUSTER
-        endpoints = given.etcd_endpoints or moved_endpoints(self._last.etcd_endpoints)
+        endpoints = (
+            given.etcd_endpoints
+            or stated_endpoints(given.text if given.file else self._last.text)
+            or moved_endpoints(self._last.etcd_endpoints)
+        )
         self._given = given._replace(etcd_endpoints=endpoints)
         new, resumed = resuming(self._given, NO_CLUSTER), resuming(self._given, self._last)
         try:

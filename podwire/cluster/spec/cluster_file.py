@@ -608,7 +608,8 @@ def _endpoints(etcd: Fields, override: tuple[str, ...]) -> tuple[str, ...]:
     etcd.declare("endpoints", type="array", items=endpoint)
     if not isinstance(listed, list):
         raise UsageError(f"etcd.endpoints: expected a list of URLs, found {type_name(listed)}")
-    where = "--etcd-endpoints" if override else "etcd.endpoints"
+    is_option = override and override != tuple(map(str, listed))
+    where = "--etcd-endpoints" if is_option else "etcd.endpoints"
     for url in override or listed:
         if not isinstance(url, str) or not _ETCD_ENDPOINT.fullmatch(url):
             raise UsageError(f"{where}: {url!r} is not an endpoint (expected http://HOST:PORT)")

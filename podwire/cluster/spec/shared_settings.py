@@ -50,6 +50,9 @@ class SharedSettings(NamedTuple):
         # The other's options override its cluster file, also where both have that file.
         network, family = stated_network(None if self.text == other.text else self.text)
         with_file = self if self.text else other
+        endpoints = stated_endpoints(self.text)
+        if endpoints == stated_endpoints(other.text):
+            endpoints = ()
         has_own_etcd = (
             bool(self.etcd_endpoints)
             or self.etcd_access != NO_ACCESS
@@ -60,7 +63,7 @@ class SharedSettings(NamedTuple):
             with_file.text,
             self.network or network or other.network,
             self.ip_family or family or other.ip_family,
-            self.etcd_endpoints or other.etcd_endpoints,
+            self.etcd_endpoints or endpoints or other.etcd_endpoints,
             self.etcd_access if has_own_etcd else other.etcd_access,
             other.server if self.server is None else self.server,
             self.topology or other.topology,
@@ -97,6 +100,13 @@ def stated_network(text: str | None) -> tuple[str | None, str | None]:
     """Return the pod network and the IP family that a cluster file sets, if it does."""
     network = stated_text(text, "network", "type") or stated_text(text, "network")
     return network, stated_text(text, "ipFamily")
+
+
+def stated_endpoints(text: str | None) -> tuple[str, ...]:
+    """Return the ``etcd.endpoints`` of a cluster file, which are not validated yet."""
+    etcd = parse_cluster_file(text).get("etcd")
+    listed = etcd.get("endpoints") if isinstance(etcd, dict) else None
+    return tuple(map(str, listed)) if isinstance(listed, list) else ()
 
 
 def differing_network_fields(text: str | None, other: str | None) -> list[str]:

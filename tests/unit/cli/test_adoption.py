@@ -120,6 +120,14 @@ def test_the_topology_is_adopted_without_its_file() -> None:
     assert Adoption(parse("")).plan.topology.graph.links == {(0, 2)}
 
 
+@pytest.mark.parametrize(("in_file", "used"), [("a", "option"), ("b", "b")])
+def test_a_node_uses_the_endpoints_of_its_file_if_they_differ(in_file: str, used: str) -> None:
+    Path("plane.yaml").write_text("etcd: {endpoints: ['http://a:1']}")
+    Path("node.yaml").write_text(f"nodes: 4\netcd: {{endpoints: ['http://{in_file}:1']}}")
+    control_plane_ran("plane.yaml --etcd-endpoints=http://option:1")
+    assert Adoption(parse("node.yaml")).plan.etcd_endpoints == (f"http://{used}:1",)
+
+
 def test_a_node_can_reach_the_servers_at_other_addresses() -> None:
     control_plane_ran("--server a:1 --etcd-endpoints http://a:2 --user root:hunter2")
     plan = Adoption(parse("--server b:1 --etcd-endpoints http://b:2")).plan

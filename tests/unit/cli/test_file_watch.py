@@ -97,6 +97,15 @@ def test_an_option_that_overrides_the_edit_is_named(tmp_path: Path) -> None:
     assert "(--network overrides its network.type)" in describe_edit(edit, [])
 
 
+def test_an_option_that_overrides_edited_endpoints_is_named(tmp_path: Path) -> None:
+    path = tmp_path / "cluster.yaml"
+    file = watched(path, "--etcd-endpoints=http://etcd.invalid:1")
+    path.write_text(TEXT + "etcd: {endpoints: ['http://other.invalid:2']}")
+    [edit] = reports(file)
+    assert edit is not None
+    assert "(--etcd-endpoints overrides its etcd.endpoints)" in describe_edit(edit, [])
+
+
 def test_a_network_file_is_compared_without_running_it(tmp_path: Path) -> None:
     path = tmp_path / "protocol.py"
     path.write_text("x = 1\n")

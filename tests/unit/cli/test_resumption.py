@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.cluster_file import ClusterSpec
 
 FILES = {
+    "etcd": "etcd: {endpoints: ['http://etcd.invalid:1']}",
     "five": "nodes: 5",
     "gossip": "network: gossip",
     "host-gw": "network: {backend: host-gw}",
@@ -89,6 +90,19 @@ def test_omitted_settings_are_kept(plane: Plane, first: str, second: str) -> Non
 def test_an_option_or_a_file_changes_the_network(plane: Plane, options: str) -> None:
     plane.start("--network=calico")
     assert plane.start(options).network.name == "gossip"
+
+
+def test_the_endpoints_of_etcd_are_the_options_or_else_the_cluster_files(plane: Plane) -> None:
+    assert plane.start("etcd").etcd_endpoints == ("http://etcd.invalid:1",)
+    assert plane.start("").etcd_endpoints == ("http://etcd.invalid:1",)
+    other = "http://other.invalid:2"
+    assert plane.start(f"etcd --etcd-endpoints={other}").etcd_endpoints == (other,)
+
+
+def test_an_invalid_endpoint_is_blamed_on_the_cluster_file(plane: Plane) -> None:
+    Path("etcd").write_text("etcd: {endpoints: [5]}")
+    with pytest.raises(UsageError, match=r"etcd\.endpoints: '5' is not an endpoint"):
+        plane.start("etcd")
 
 
 def test_only_a_change_of_the_network_is_logged(plane: Plane, caplog) -> None:
