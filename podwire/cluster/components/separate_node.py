@@ -15,7 +15,7 @@ from podwire.agents.node.uplink import bind_error
 from podwire.agents.node_base.underlay_map import UnderlayEntry
 from podwire.cluster.components.node_objects import NodeObjects
 from podwire.cluster.components.nodes import node_config, nodes_of
-from podwire.cluster.spec.node_addresses import allocate, locate
+from podwire.cluster.spec.node_addresses import allocate, locate, predecessor, reject_renaming
 from podwire.cluster.spec.node_spec import check_node_name
 from podwire.cluster.state.credentials import Credentials
 from podwire.emulator.base.errors import UsageError
@@ -47,19 +47,24 @@ class SeparateNode:
         self._registry = registry
         self._objects = NodeObjects(plan)
         self._without_kubelet = {each.name for each in plan.spec.machines if not each.has_kubelet}
+        self._replaces_deleted = False
 
     async def register(self, log: logging.Logger) -> NodePlan:
         """Allocate and store the node's addresses; on UsageError, the stored ones are unchanged."""
         plan, name = self._plan, self._request.name
         planned = {each.name for each in plan.spec.machines}
         is_new = name not in planned and name not in self._registry.read()
-        if is_new:
+        former = predecessor(plan.spec, self._request, self._registry.read())
+        if is_new or former is not None:
             await self._objects.read()
         async with self._registry.registering(name) as stored:
             known = stored.recovering(self._traces(stored.stored)) if is_new else stored
             if self._objects.nodes is not None:
                 known = known.with_existing({*self._objects.nodes, *self._without_kubelet})
             node = allocate(plan, self._request, known)
+            if former is not None:
+                reject_renaming(name, former, self._objects.nodes or ())
+                self._replaces_deleted = former in known.deleted
             _check_ports(node)
             self._registry.write(known.with_node(node))
         _log_changes(node, known, log)
@@ -81,6 +86,8 @@ class SeparateNode:
             kubelet_cert=certificate.cert,
             kubelet_key=certificate.key,
             has_local_peers=False,
+            # Calico may not have released the deleted node's address yet.
+            joins_later=self._replaces_deleted,
             shows=shows | {"protocol"},
             find_nodes=functools.partial(self.find, kubelets=True),
             find_machines=functools.partial(self.find, kubelets=False),

@@ -18,7 +18,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Container, Iterable, Mapping
     from collections.abc import Set as AbstractSet
 
     from podwire.cluster.spec.cluster_file import ClusterSpec
@@ -125,6 +125,30 @@ def allocate(plan: ClusterPlan, request: NodeRequest, known: KnownNodes) -> Node
     elif planned is None or _socket(node) in in_use:
         node = _at_spare_place(plan, spec, known)
     return node
+
+
+def predecessor(
+    spec: ClusterSpec, request: NodeRequest, stored: Mapping[str, StoredNode]
+) -> str | None:
+    """Return the node that has left the cluster file, and whose address a starting one takes."""
+    planned = {each.name: each.ip for each in spec.machines}
+    ip, last = planned.get(request.name), stored.get(request.name)
+    if request.ip is not None or (last is not None and last.ip == ip):
+        return None
+    return next((n for n, each in stored.items() if each.ip == ip and n not in planned), None)
+
+
+def reject_renaming(name: str, former: str, objects: Container[str]) -> None:
+    """Raise UsageError if a node's ``predecessor`` still has one of the Node objects.
+
+    Its pods would stay bound to that name, and the pod network would keep its addresses.
+    """
+    if former in objects:
+        raise UsageError(
+            f"the cluster file gives {name} the address of the stopped node {former}, which keeps "
+            f"its name and its pods; undo the change, or run 'kubectl delete node {former}' and "
+            f"start {name} again"
+        )
 
 
 def locate(

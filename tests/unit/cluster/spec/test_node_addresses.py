@@ -17,6 +17,8 @@ from podwire.cluster.spec.node_addresses import (
     StoredNode,
     allocate,
     locate,
+    predecessor,
+    reject_renaming,
 )
 from podwire.cluster.spec.plan import NodePlan, make_plan
 from podwire.emulator.base.errors import UsageError
@@ -134,6 +136,35 @@ def test_an_edited_cluster_file_wins() -> None:
     assert addresses(nodes.start("a")) == ("172.17.4.205", "127.77.1.5")
     nodes.plan = Nodes(SMALL).plan
     assert addresses(nodes.start("a"))[0] == "10.7.0.5"
+
+
+@pytest.mark.parametrize(
+    ("edited", "node", "former"),
+    [
+        ("[a, c]", NodeRequest("c"), "b"),
+        ("[b]", NodeRequest("b"), "a"),
+        ("[b, a]", NodeRequest("b"), None),
+        ("[a, b, c]", NodeRequest("c"), None),
+        ("[a]", NodeRequest("c"), None),
+        ("[a, c]", NodeRequest("c", parse_ip("172.17.4.9")), None),
+    ],
+)
+def test_a_predecessor_has_left_the_cluster_file(edited, node, former) -> None:
+    nodes = Nodes("nodes: [a, b]")
+    nodes.start("a")
+    nodes.start("b")
+    assert predecessor(load_spec(f"nodes: {edited}"), node, nodes.known.stored) == former
+
+
+def test_a_node_that_already_has_the_address_has_no_predecessor() -> None:
+    taken = StoredNode(parse_ip("172.17.4.201"))
+    assert predecessor(load_spec("nodes: [b]"), NodeRequest("b"), {"a": taken, "b": taken}) is None
+
+
+def test_a_node_is_replaced_only_after_its_deletion() -> None:
+    with pytest.raises(UsageError, match="run 'kubectl delete node b' and start c again"):
+        reject_renaming("c", "b", {"a", "b"})
+    reject_renaming("c", "b", {"a"})
 
 
 def test_the_loopback_address_of_a_running_node_is_not_taken() -> None:
