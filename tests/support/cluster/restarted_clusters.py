@@ -7,6 +7,8 @@ import json
 from typing import TYPE_CHECKING
 
 from podwire.cluster.spec.cluster_file import load_spec
+from podwire.cluster.spec.kept_settings import NO_CLUSTER, resuming
+from podwire.cluster.spec.shared_settings import SharedSettings
 from tests.support.harness import Podwire, wait_for
 from tests.support.loopback import OWN_PREFIX
 from tests.support.terminals import Terminals, etcd_flags, name_with_free_block
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.every_field import File
 
 ETCD = f"http://{OWN_PREFIX}.16.51:2379"
+OTHER_ETCD = f"http://{OWN_PREFIX}.16.52:2379"
 
 
 class Supervised:
@@ -53,11 +56,23 @@ class Separate(Supervised):
     def __init__(self, home: Path, data: Path) -> None:
         super().__init__(home)
         self._terminals = Terminals(self.podwire)
+        self._data = data
         self._terminals.role("etcd", "etcd", *etcd_flags(data, ETCD))
+
+    def move_etcd(self, url: str) -> None:
+        """Restart etcd with its data at another address."""
+        assert self._terminals.interrupt("etcd") == 0
+        self._terminals.role("etcd", "etcd", *etcd_flags(self._data, url))
 
     def _start_control_plane(self, file: File) -> None:
         self.save(file)
-        self._terminals.role("plane", "controlplane", str(self.path), f"--etcd-endpoints={ETCD}")
+        options = [f"--etcd-endpoints={ETCD}"]
+        if endpoints := file.get("etcd", {}).get("endpoints"):
+            # A control plane that ignored the field would write to the host's default etcd.
+            given = SharedSettings(str(self.path), self.path.read_text())
+            assert resuming(given, NO_CLUSTER).etcd_endpoints == tuple(endpoints)
+            options = []
+        self._terminals.role("plane", "controlplane", str(self.path), *options)
 
     def start(self, file: File) -> None:
         self._start_control_plane(file)
@@ -69,6 +84,19 @@ class Separate(Supervised):
             self._terminals.role(name, "node", str(self.path), f"--name={name}")
         for name in (each.name for each in machines):
             wait_for(f"{name} is ready", functools.partial(self._is_ready, name))
+
+    def start_node(self, name: str) -> None:
+        self._terminals.role(name, "node", str(self.path), f"--name={name}")
+        wait_for(f"{name} is ready", functools.partial(self._is_ready, name))
+
+    def stop_node(self, name: str) -> None:
+        assert self._terminals.interrupt(name) == 0
+
+    def node_refusal(self, name: str) -> str:
+        self._terminals.role(name, "node", str(self.path), f"--name={name}")
+        assert self._terminals.running[name].wait(60) == 2
+        del self._terminals.running[name]
+        return self._terminals.screen(name).read_text()
 
     def _is_ready(self, name: str) -> bool:
         screen = self._terminals.screen(name).read_text()

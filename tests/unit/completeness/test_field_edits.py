@@ -1,10 +1,10 @@
-"""Every field has an edit, which tests/e2e/cluster/test_edited_fields.py applies or refuses."""
+"""Every field has an edit, which a test in tests/e2e/cluster applies or refuses."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.support.cluster.every_field import NETWORKS, File
+from tests.support.cluster.every_field import NETWORKS
 from tests.support.cluster.field_edits import (
     FILES,
     LAUNCHES,
@@ -13,25 +13,16 @@ from tests.support.cluster.field_edits import (
     schema_fields,
     without,
 )
+from tests.support.cluster.machine_edits import (
+    BASE,
+    EDITS,
+    ONLY_SEPARATE,
+    REFUSED,
+    RESTARTS,
+    edited,
+)
 from tests.support.networks import gossip_edits
 
-# The fields that those files do not have, or that they cannot lack.
-REFUSED: dict[str, File] = {
-    "dns": {"dns": False},
-    "installNetwork": {"installNetwork": False},
-    "ipFamily": {"ipFamily": "ipv6"},
-    "nodes[].taints[].key": {"nodes": [{"taints": [{"key": "a"}]}, {}, {}]},
-    "racks[].name": {"racks": [{"name": "a"}]},
-}
-ONLY_SEPARATE: dict[str, File] = {
-    "etcd.endpoints": {"etcd": {"endpoints": ["http://etcd.invalid:2379"]}},
-    "network.type": {"network": "weave"},
-    "nodeNetwork.cidr": {"nodeNetwork": {"cidr": "10.50.0.0/20"}},
-    "nodeNetwork.shared": {"nodeNetwork": {"shared": True}},
-    "nodes[].name": {"nodes": ["a", "b", "c"]},
-    "nodes[].ports": {"nodes": [{"ports": ["8080:30080"]}, {}, {}]},
-    "topology.shape": {"topology": {"shape": "line"}},
-}
 # These need a server, a file or a capture, and are edited by tests of their own.
 EDITED_ELSEWHERE = {
     # tests/e2e/cluster/test_edited_fields.py
@@ -49,25 +40,30 @@ EDITED_ELSEWHERE = {
 
 
 @pytest.mark.parametrize("launch", LAUNCHES)
-@pytest.mark.parametrize("path", [*REFUSED, *ONLY_SEPARATE])
+@pytest.mark.parametrize("path", EDITS)
 def test_a_field_is_refused(launch: str, path: str) -> None:
-    decision = decision_for(launch, {}, (REFUSED | ONLY_SEPARATE)[path])
+    decision = decision_for(launch, BASE, edited(BASE, path))
     assert decision is not None
     assert bool(decision.conflicts) == (path in REFUSED or launch == "up")
 
 
+def test_every_accepted_edit_is_measured_after_one_restart() -> None:
+    assert sorted(path for paths in RESTARTS for path in paths) == sorted(ONLY_SEPARATE)
+    assert len({each.check for each in ONLY_SEPARATE.values()}) == len(ONLY_SEPARATE)
+
+
 def test_every_field_of_the_schema_has_an_edit() -> None:
     paths = {path for network in NETWORKS for path in schema_fields(network)}
-    paths -= {*NAMES, *REFUSED, *ONLY_SEPARATE, *EDITED_ELSEWHERE}
+    paths -= {*NAMES, *EDITS, *EDITED_ELSEWHERE}
     # Other fields need these, so they are edited together with them.
     paths -= {"links[].delay", "zones.count"}
     missing = [
         path
         for path in sorted(paths)
         if not any(
-            decision_for("up", file, edited)
+            decision_for("up", file, shorter)
             for file in FILES.values()
-            if (edited := without(file, path)) != file
+            if (shorter := without(file, path)) != file
         )
     ]
     assert not missing, "add them to every_field.py, and to stored_settings.py if they are stored"
