@@ -133,12 +133,14 @@ class Expander:
 
     def _names(self, pieces: Sequence[_Piece]) -> list[str]:
         """A field, or the files that it matches."""
-        is_pattern = any(kind == _PLAIN and patterns.has_magic(text) for kind, text in pieces)
-        if is_pattern and "f" not in self._state.options:
+        unquoted = "".join([text for kind, text in pieces if kind == _PLAIN])
+        if any(each in unquoted for each in "*?[") and "f" not in self._state.options:
             pattern = "".join(
                 text if kind == _PLAIN else patterns.quote(text) for kind, text in pieces
             )
-            if names := patterns.expand_names(self._ctx.files, self._ctx.cwd, pattern):
+            if patterns.has_magic(pattern) and (
+                names := patterns.expand_names(self._ctx.files, self._ctx.cwd, pattern)
+            ):
                 return names
         return ["".join([text for _, text in pieces])]
 

@@ -23,7 +23,7 @@ CLASSES: Final = {
 }  # fmt: skip
 _SET = re.compile(r"\[([!^]?+)(\]?+(?:\[:[a-z]+:\]|\\.|[^\]\\])*)\]", re.DOTALL)
 _SET_ITEM = re.compile(r"\[:([a-z]+):\]|\\?(.)(?:-\\?(.))?", re.DOTALL)
-_MAGIC = re.compile(r"\\.|([*?\[])", re.DOTALL)
+_MAGIC = re.compile(rf"\\.|([*?]|{_SET.pattern})", re.DOTALL)
 _SPECIAL = re.compile(r"([*?\[\]\\!^-])")
 
 
@@ -38,7 +38,7 @@ def unquote(pattern: str) -> str:
 
 
 def has_magic(pattern: str) -> bool:
-    """True if the pattern has an unquoted special character."""
+    """True unless it matches only its own text; a ``[`` without its ``]`` is not special."""
     return any(found[1] for found in _MAGIC.finditer(pattern))
 
 
