@@ -28,6 +28,8 @@ from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
 from tests.support.net.joined_kernels import Segment
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.net.stack.netns import NetNs
 
 A, B, C = "10.2.1.2", "10.2.2.2", "10.2.2.3"
@@ -94,6 +96,45 @@ def test_a_link_fault_between_two_pods_also_breaks_their_services(pods: Pods) ->
         assert kernel.root.drops[DropReason.LINK_BROKEN].packets
     pods.fail()
     assert pods.reaches(pods.a, SERVICE)
+
+
+def connect(pods: Pods, address: str, port: int = 80) -> Callable[[], bool]:
+    """Connect a to b; return a function that sends a byte, and says whether it has arrived."""
+    listener = pods.b.sockets.tcp_listen(0, port, 1)
+    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(address), port))
+    pods.segment.advance(0.01)
+    server = listener.accept()
+
+    def send() -> bool:
+        client.send(b"x")
+        pods.segment.advance(0.1)
+        return server is not None and bool(server.read())
+
+    return send
+
+
+@pytest.mark.parametrize("address", [B, SERVICE])
+@pytest.mark.parametrize("names", [("b", "c"), ("c",)])
+def test_a_bystander_uses_the_flow_cache_until_its_address_matches(
+    pods: Pods, address: str, names: tuple[str, ...]
+) -> None:
+    pods.fail(cut(*names))
+    send = connect(pods, address)
+    assert all(send() for _ in range(40))
+    before = [kernel.flows.hits for kernel in pods.segment.kernels]
+    assert send()
+    for kernel, hits in zip(pods.segment.kernels, before, strict=True):
+        assert kernel.flows.hits == hits + 2  # the byte and its ACK
+        kernel.pod_impairments.set_endpoints({**PODS, parse_ip(A): PODS[parse_ip(C)]}, {})
+    assert not send()
+
+
+@pytest.mark.parametrize("address", [B, SERVICE])
+def test_traffic_on_another_port_does_not_hide_a_fault(pods: Pods, address: str) -> None:
+    pods.fail(cut("a", "b", port=81))
+    send = connect(pods, address)
+    assert all(send() for _ in range(40))
+    assert not connect(pods, address, 81)()
 
 
 def test_a_one_way_fault_drops_only_the_replies_through_a_service(pods: Pods) -> None:
