@@ -36,8 +36,8 @@ class Pace:
     def wait_s(self, key: str, is_settled: Callable[[], bool] = lambda: False) -> float | None:
         """Seconds until the object may be reconciled again, None for now.
 
-        One that ``is_settled`` rests only as long as the machine needs: its others are all as they
-        are to be, so there is no next change to wait for.
+        One that ``is_settled`` rests only as long as the machine needs, because it has no next
+        change to wait for: its others are all as they are to be, or only it can change them.
         """
         until = self._until.get(key)
         if until is None:

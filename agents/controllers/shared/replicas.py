@@ -8,7 +8,11 @@ from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch, replacing
 from podwire.agents.controllers.shared.core.claims import OWNER_INDEX, by_controller, selector_of
 from podwire.agents.controllers.shared.core.numbers import replicas_of
-from podwire.agents.controllers.shared.core.replicas import plan_replicas, replicaset_status
+from podwire.agents.controllers.shared.core.replicas import (
+    BURST_REPLICAS,
+    plan_replicas,
+    replicaset_status,
+)
 from podwire.agents.controllers.shared.core.template import pod_from_template
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
@@ -38,14 +42,24 @@ class ReplicaLoop:
         self._sets.add_handler(adds_to(queue))
 
     async def _reconcile(self, key: str) -> float | None:
-        if (wait_s := self._pace.wait_s(key)) is not None:
-            return wait_s
         rs = self._sets.lister.get_by_key(key)
+        if (wait_s := self._pace.wait_s(key, lambda: self._is_burst_due(rs))) is not None:
+            return wait_s
         selector = selector_of(rs) if rs is not None else None
         if rs is None or selector is None:
             return None
         with self._pace.resting_after(key, len(self._pods.of(rs))):
             return await self._sync(rs, selector)
+
+    def _is_burst_due(self, rs: Object | None) -> bool:
+        """Whether a burst has been seen whole, and was not the last one.
+
+        The status has the number of pods from before that burst.
+        """
+        if rs is None:
+            return False
+        counted = (rs.get("status") or {}).get("replicas", 0)
+        return abs(replicas_of(rs) - counted) > BURST_REPLICAS and self._pods.settled(rs)
 
     async def _sync(self, rs: Object, selector: Selector) -> float | None:
         settled = self._pods.settled(rs)
