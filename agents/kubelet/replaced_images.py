@@ -8,15 +8,19 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.empty_dirs import PODS
 from podwire.emulator.host.oci.core.references import Reference
+from podwire.emulator.userland.permissions import UNKNOWN_OWNER
 from podwire.emulator.userland.shell.kept_files import KeptFiles
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, PulledImage
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec
     from podwire.agents.kubelet.node_runtime import NodeRuntime
     from podwire.emulator.host.control.node_messages import MountFields
+    from podwire.emulator.userland.shell.files import MemoryFiles
 
 DIGEST: Final = "sha256:" + b"podwire program".hex().ljust(64, "0")
 # Probes and hooks need commands, and nothing tells which ones the replaced image has.  The name
@@ -57,11 +61,7 @@ def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[MountFi
     for number, (path, volume, sub_path, is_read_only) in enumerate(container.files.mounts()):
         if path == ACCOUNT:
             continue  # every outside program gets these files
-        if volume.host_path:
-            folder = root / volume.host_path.lstrip("/")
-        elif isinstance(volume, KeptFiles):
-            folder = volume.folder
-        else:
+        if (folder := _folder_of(volume, root)) is None:
             new = root / PODS / uid / "copies" / f"{container.container_id[:24]}-{number}"
             folder = directory_of(volume, new, node.containers.remove)
         source, has_working = folder / sub_path.lstrip("/"), working.is_relative_to(path)
@@ -69,3 +69,26 @@ def mounts_of(container: Container, uid: str, node: NodeRuntime) -> list[MountFi
             (source / working.relative_to(path)).mkdir(parents=True, exist_ok=True)
         found.append((path, str(source), is_read_only, str(working) if has_working else ""))
     return found
+
+
+def _folder_of(volume: MemoryFiles, root: Path) -> Path | None:
+    """Return the directory of a volume; None if it is in memory and has no copy yet."""
+    if volume.host_path:
+        return root / volume.host_path.lstrip("/")
+    if isinstance(volume, KeptFiles):
+        return volume.folder
+    return None if volume.copy is None else volume.copy.path
+
+
+def undo_chown(container: Container, node: NodeRuntime) -> None:
+    """Give a container's volumes back to root of the host, as which its program runs.
+
+    Only in root's clusters can an earlier host program have changed an owner.
+    """
+    from podwire.agents.kubelet.volume_directories import return_to_root  # as in ``mounts_of``
+
+    root = node.config.state_dir
+    for _, volume, *_ in container.files.mounts():
+        is_of_system = bool(volume.host_path) and volume.owner != UNKNOWN_OWNER
+        if not is_of_system and (folder := _folder_of(volume, root)) is not None:
+            return_to_root(folder, root)

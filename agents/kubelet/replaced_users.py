@@ -7,29 +7,28 @@ fails with every ordinary image is denied.
 from __future__ import annotations
 
 import posixpath
-from pathlib import PurePosixPath
+import stat
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.file_access import FileAccess
-from podwire.emulator.userland.permissions import EXECUTE, READ, WRITE, directory
+from podwire.emulator.host.mounts import is_within, names_of
+from podwire.emulator.userland.permissions import EXECUTE, READ, UNKNOWN_OWNER, WRITE, directory
 from podwire.emulator.userland.shell.files import normalize
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from podwire.agents.kubelet.container import Container
     from podwire.emulator.userland.permissions import Permissions
     from podwire.emulator.userland.shell.files import MemoryFiles
 
-# In every base image, root owns these with mode 0755.
+# In every base image, root owns these, and nobody else may write to them.
 _SYSTEM_DIRECTORIES: Final = (
-    *("/", "/bin", "/etc", "/home", "/lib", "/media", "/mnt", "/opt", "/run", "/sbin", "/srv"),
-    *("/usr", "/usr/bin", "/usr/lib", "/usr/sbin", "/usr/share"),
+    *("/", "/bin", "/etc", "/home", "/lib", "/media", "/mnt", "/opt", "/root", "/run", "/sbin"),
+    *("/srv", "/usr", "/usr/bin", "/usr/lib", "/usr/sbin", "/usr/share"),
     *("/usr/local", "/usr/local/bin", "/usr/local/lib", "/usr/local/share"),
-    *("/var", "/var/cache", "/var/lib", "/var/log", "/var/run", "/var/spool"),
+    *("/var", "/var/cache", "/var/lib", "/var/log", "/var/spool"),
 )
-# Two names of one directory.
-_RUN: Final = ("/run", "/var/run")
 
 
 def file_access_of(container: Container) -> FileAccess:
@@ -56,7 +55,25 @@ def file_access_of(container: Container) -> FileAccess:
         for path, permissions in _files_from_api(container)
         if not _might(container, READ, permissions)
     ]
-    return FileAccess(user.uid, user.groups[0], closed, unreadable, [*own, *mount_points])
+    given = [*own, *mount_points]
+    return FileAccess(user.uid, user.groups[0], *map(_all_names, (closed, unreadable, given)))
+
+
+def forget_owners(container: Container) -> None:
+    """Open the directories in the volumes of a host program that may be root.
+
+    It may give them to any user, and the kubelet does not see that.
+    """
+    for _, volume, sub_path, is_read_only in container.files.mounts():
+        if is_read_only:
+            continue
+        for name, recorded in list(volume.permissions.items()):
+            if recorded.is_dir and is_within(name, sub_path) and not recorded.mode & stat.S_IWOTH:
+                volume.permissions[name] = recorded._replace(uid=UNKNOWN_OWNER)
+
+
+def _all_names(paths: Iterable[str]) -> list[str]:
+    return [name for path in paths for name in names_of(path)]
 
 
 def _might(container: Container, wanted: int, file: Permissions) -> bool:
@@ -78,8 +95,7 @@ def _own_directories(container: Container) -> list[str]:
 
 def _is_hidden(path: str, mount_points: list[str]) -> bool:
     """Return whether a volume hides a directory of the image."""
-    names = _RUN if path in _RUN else (path,)
-    return any(PurePosixPath(name).is_relative_to(each) for name in names for each in mount_points)
+    return any(is_within(name, each) for name in names_of(path) for each in mount_points)
 
 
 def _volume_roots(container: Container) -> Iterator[tuple[str, Permissions]]:

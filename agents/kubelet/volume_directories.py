@@ -8,7 +8,7 @@ import posixpath
 import stat
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.host.linux.root_ids import give_to
+from podwire.emulator.host.linux.root_ids import give_to, take_back
 from podwire.emulator.host.linux.user_namespace import remove_all
 
 if TYPE_CHECKING:
@@ -88,6 +88,13 @@ def let_all_write(folder: Path) -> None:
     with contextlib.suppress(PermissionError):  # a program has made it its own
         if not any(folder.iterdir()):
             folder.chmod(0o777)
+
+
+def return_to_root(folder: Path, node_root: Path) -> None:
+    """As root, undo each ``chown`` in a volume, unless a link leads out of the node's files."""
+    resolved = folder.resolve()
+    if os.geteuid() == 0 and resolved.is_dir() and resolved.is_relative_to(node_root.resolve()):
+        take_back(os.fspath(resolved))
 
 
 def directory_of(

@@ -28,7 +28,7 @@ from podwire.agents.kubelet.outside_container import OutsideContainer
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.pod_sandbox import PodSandbox
 from podwire.agents.kubelet.prober import Prober
-from podwire.agents.kubelet.replaced_images import mounts_of
+from podwire.agents.kubelet.replaced_images import mounts_of, undo_chown
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.termination import Stopper
 from podwire.emulator.base.waits import wait_for_event
@@ -165,6 +165,10 @@ class PodWorker:
     def mounts_of(self, container: Container) -> list[MountFields]:
         """Return the mounts that a container's program sees on the host."""
         return mounts_of(container, self.pod.uid, self._node) if container.rule else []
+
+    def undo_chown(self, container: Container) -> None:
+        """Make the volumes of a container usable for its host program, which is not root."""
+        undo_chown(container, self._node)
 
     def update(self, pod: PodSpec) -> None:
         """Apply a new version of the Pod, and wake the worker."""

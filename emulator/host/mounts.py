@@ -45,6 +45,17 @@ def is_within(path: str, directory: str) -> bool:
     return directory in (path, ROOT) or path.startswith(f"{directory}/")
 
 
+def in_run(path: str) -> str:
+    """Follow the link from /var/run to /run, which every base image has."""
+    return path.removeprefix("/var") if is_within(path, "/var/run") else path
+
+
+def names_of(path: str) -> list[str]:
+    """Return a normalized path, or both of its names if it is in /run."""
+    name = in_run(path)
+    return [name, f"/var{name}"] if is_within(name, "/run") else [name]
+
+
 def mount_of(mounts: Sequence[Mount], path: str) -> Mount:
     """Return the innermost of the mounts of ``mounts_on_host`` that has a path."""
     return next(each for each in reversed(mounts) if is_within(path, each.path))

@@ -11,11 +11,28 @@ import os
 from pathlib import Path
 from typing import Any
 
+TOKEN = "/run/secrets/kubernetes.io/serviceaccount/token"
 OPERATIONS = {
     "read": lambda path: Path(path).read_text(),
     "write": lambda path: Path(path).expanduser().write_text("x"),
     "mkdir": lambda path: os.makedirs(path, exist_ok=True),
     "remove": lambda path: Path(path).unlink(missing_ok=True),
+    "give": lambda path: os.chown(path, 4321, 77),
+}
+
+# With an emptyDir at /run or at /var/run, and a read-only root.
+IN_RUN = {
+    "write /run/a.pid": "ok",
+    "write /var/run/b.pid": "ok",
+    "read /var/run/a.pid": "ok",
+    "read /podwire/scratch/b.pid": "ok",
+    "writable /var/run": "yes",
+    "writable /podwire/public": "no",
+    "writable .": "no",
+    "writable /dev/null": "yes",
+    f"read {TOKEN}": "ok",
+    f"writable /var{TOKEN}": "no",
+    f"write /var{TOKEN}": "EROFS",
 }
 
 
@@ -38,9 +55,19 @@ def main() -> None:
 
 
 def attempting_job(
-    name: str, attempts: list[str], results: Path, security: dict[str, Any], prepare: str = ""
+    name: str,
+    attempts: list[str],
+    results: Path,
+    security: dict[str, Any],
+    prepare: str = "",
+    *,
+    scratch_at: str = "/podwire/again",
+    is_read_only: bool = False,
 ) -> dict[str, Any]:
-    """Root runs the script ``prepare`` first; the Secret ``keys`` must have the key ``key``."""
+    """Root runs the script ``prepare`` first; the Secret ``keys`` must have the key ``key``.
+
+    The emptyDir is also mounted at ``scratch_at``, and ``is_read_only`` is about the root.
+    """
     volumes = {
         "private": {"secret": {"secretName": "keys", "defaultMode": 0o400}},
         "group": {"secret": {"secretName": "keys", "defaultMode": 0o440}},
@@ -55,9 +82,11 @@ def attempting_job(
         "image": "denied",
         "workingDir": "/podwire-app",
         "env": [{"name": key, "value": text} for key, text in variables.items()],
+        "securityContext": {"readOnlyRootFilesystem": is_read_only},
         "volumeMounts": [
             *mounts,
             {"name": "private", "mountPath": "/podwire/key", "subPath": "key"},
+            {"name": "scratch", "mountPath": scratch_at},
         ],
     }
     first = {
@@ -76,6 +105,18 @@ def attempting_job(
     }
     spec = {"template": {"spec": pod}, "backoffLimit": 0}
     return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec}
+
+
+def add_root_attempts(job: dict[str, Any], attempts: list[str], results: Path, group: int) -> None:
+    """Let the program make these attempts as root, in another init container."""
+    pod = job["spec"]["template"]["spec"]
+    variables = {"ATTEMPTS": json.dumps(attempts), "RESULTS": str(results)}
+    changes = {
+        "name": f"root-{group}",
+        "env": [{"name": key, "value": text} for key, text in variables.items()],
+        "securityContext": {"runAsUser": 0, "runAsGroup": group},
+    }
+    pod["initContainers"].append(pod["containers"][0] | changes)
 
 
 if __name__ == "__main__":

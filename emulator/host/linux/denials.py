@@ -12,6 +12,7 @@ import pwd
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.linux import calls, overlays
+from podwire.emulator.host.linux.core.system_calls import chown_filter_of, packed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -65,6 +66,13 @@ def _close_volume(path: str) -> None:
             with contextlib.suppress(FileNotFoundError):  # another container has just removed it
                 calls.mount(entry.path, entry.path, flags=calls.MS_BIND | calls.MS_REC)
     overlays.remount(path, is_read_only=True)
+
+
+def ignore_chown() -> None:
+    """Let ``chown`` succeed without effect; in a namespace with one user, it fails otherwise."""
+    with contextlib.suppress(KeyError, OSError):  # this machine or its kernel has no filter
+        instructions = chown_filter_of(os.uname().machine)
+        calls.filter_system_calls(packed(instructions), len(instructions))
 
 
 def passwd_with(access: FileAccess, home: str) -> dict[str, bytes]:

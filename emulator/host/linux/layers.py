@@ -20,6 +20,7 @@ from podwire.emulator.host.mounts import (
     LAYER,
     ROOT,
     Mount,
+    in_run,
     is_private,
     is_within,
     mount_of,
@@ -50,6 +51,7 @@ _STAGE: Final = "/.podwire-layer"
 def container_root(mounts: Sequence[Mount], access: FileAccess) -> Generator[None]:
     """Set up the mounts of ``mounts_on_host``; the block can still add files to the root."""
     working_directory = working_directory_in(mounts) or os.getcwd()
+    mounts = _without_link_to_run(mounts)
     denials = Denials(access, mounts)
     mounts = _with_temporary_files(mounts)
     # One mount may hide the source of another.
@@ -74,6 +76,15 @@ def container_root(mounts: Sequence[Mount], access: FileAccess) -> Generator[Non
     denials.apply()
     _protect([each for each in _mount_points() if mount_of(mounts, each).is_read_only])
     os.chdir(working_directory)
+
+
+def _without_link_to_run(mounts: Sequence[Mount]) -> Sequence[Mount]:
+    """Name the volumes in /var/run as the kernel lists them, unless a volume hides that link."""
+    if os.path.realpath("/var/run") != "/run" or any(each.path == "/var" for each in mounts):
+        return mounts
+    return sorted(
+        each if each.is_of_host else each._replace(path=in_run(each.path)) for each in mounts
+    )
 
 
 def _with_temporary_files(mounts: Sequence[Mount]) -> list[Mount]:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 from podwire.emulator.host.file_access import FileAccess
 from podwire.emulator.host.linux import calls, denials, layers, overlays
-from podwire.emulator.host.mounts import working_directory_in
+from podwire.emulator.host.mounts import in_run, is_within, working_directory_in
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -228,6 +228,8 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
         outside = os.getuid(), os.getgid()
         calls.unshare(calls.NEWUSER)
         calls.map_ids((uid, gid), outside)
+        if place.mounts and not place.access.uid:  # the container's user may be root
+            denials.ignore_chown()
 
 
 def _mount_files(place: Joined, env: Mapping[str, str]) -> None:
@@ -237,8 +239,19 @@ def _mount_files(place: Joined, env: Mapping[str, str]) -> None:
     with root if place.mounts else contextlib.nullcontext():
         _replace_files({**place.files, **denials.passwd_with(place.access, home)})
         if place.account is not None:
-            overlays.add_directory(SERVICE_ACCOUNT, place.account)
+            _add_account(place.account, place.mounts)
             overlays.hide(os.path.join(home, ".kube/config"))
+
+
+def _add_account(files: Mapping[str, bytes], mounts: Sequence[Mount]) -> None:
+    """Add the service account's files, which are read-only in a replaced image."""
+    if any(is_within(in_run(SERVICE_ACCOUNT), in_run(each.path)) for each in mounts[1:]):
+        with contextlib.suppress(OSError):  # without a mount point, a tmpfs covers the volume
+            os.makedirs(SERVICE_ACCOUNT, exist_ok=True)
+    overlays.add_directory(SERVICE_ACCOUNT, files)
+    if mounts:
+        calls.mount(SERVICE_ACCOUNT, SERVICE_ACCOUNT, flags=calls.MS_BIND)
+        overlays.remount(SERVICE_ACCOUNT, is_read_only=True)
 
 
 def _replace_files(files: Mapping[str, bytes]) -> None:

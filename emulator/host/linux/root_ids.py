@@ -104,6 +104,15 @@ def become_container_root() -> None:
     calls.prctl(calls.PR_SET_DUMPABLE, 0)  # a change of IDs resets it
 
 
+def take_back(top: str) -> None:
+    """As root, undo each ``chown`` of a host program in a directory; no link is followed."""
+    for _, folders, files, place in os.fwalk(top):
+        for name in (".", *folders, *files):
+            with contextlib.suppress(OSError):  # it has just been removed, or its ID is unmapped
+                if 0 < os.stat(name, dir_fd=place, follow_symlinks=False).st_uid < FIRST_ID:
+                    os.chown(name, 0, 0, dir_fd=place, follow_symlinks=False)
+
+
 def give_to(owner: int, top: str) -> None:
     """Give root's files in a directory to ``owner``, unless that is 0; no link is followed."""
     if not owner:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.base.files.descriptors import DESCRIPTORS
+from podwire.emulator.host.mounts import is_within, names_of
 from podwire.emulator.userland.workloads.in_cluster import ACCOUNT
 from podwire.testing.instances.instance import State, in_pods, outside_pods
 from podwire.testing.patches.installer import Hook, PatchSet
@@ -28,21 +29,24 @@ from podwire.testing.serving.volumes import CHANGING_FLAGS, is_denied, redirecte
 if TYPE_CHECKING:
     from podwire.testing.instances.instance import Instance
 
+_ACCOUNT_NAMES: Final = names_of(ACCOUNT)
+
 
 def _on_host(instance: Instance, path: Any, *, is_change: bool = False) -> Any:
     """Return the path of the host's file that served code means by ``path``."""
     if not isinstance(path, str | bytes | PurePath) or instance.state is State.DEAD:
         return redirected(instance, path, is_change=is_change)
     normal = os.path.normpath(os.fsdecode(path))
-    if normal == ACCOUNT:
+    if normal in _ACCOUNT_NAMES:
         return DESCRIPTORS  # clients only check that it is a directory
     directory, _, name = normal.rpartition("/")
     # Clients prefer this file, which would give the pod the credentials of the user's clusters.
     if name == "config" and directory == os.path.normpath(os.path.expanduser("~/.kube")):
         return f"{DESCRIPTORS}/kubeconfig"
-    text = (
-        instance.account.get(name) if directory == ACCOUNT else instance.resolver_files.get(normal)
-    )
+    is_of_account = directory in _ACCOUNT_NAMES
+    if is_change and is_of_account and instance.account:
+        raise linux.error(linux.EROFS, path=normal)
+    text = instance.account.get(name) if is_of_account else instance.resolver_files.get(normal)
     if text is None:
         return redirected(instance, path, is_change=is_change)
     if normal == RESOLV_CONF:
@@ -96,7 +100,15 @@ def _stat(instance: Instance, original: Hook, /, path: Any, **options: Any) -> A
 def _access(instance: Instance, original: Hook, /, path: Any, mode: int, **options: Any) -> Any:
     if options.get("dir_fd") is None and is_denied(instance, path, mode):
         return False
+    if mode & os.W_OK and instance.account and _is_in_account(path):
+        return False
     return original(_on_host(instance, path), mode, **options)
+
+
+def _is_in_account(path: Any) -> bool:
+    if not isinstance(path, str | bytes | PurePath):
+        return False
+    return any(is_within(os.path.normpath(os.fsdecode(path)), each) for each in _ACCOUNT_NAMES)
 
 
 def _with_paths(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:

@@ -21,10 +21,12 @@ from podwire.emulator.host.mounts import (
     LAYER,
     ROOT,
     Mount,
+    in_run,
     is_private,
     is_within,
     mount_of,
     mounts_on_host,
+    names_of,
     temporary_directories,
     working_directory_in,
 )
@@ -55,7 +57,13 @@ def mounts_for(reported: Iterable[Sequence[Any]]) -> list[Mount]:
     # A redirected call passes through further hooks, with the path of the volume's source.
     of_host = {"/proc", "/sys", *(each.source for each in mounts if each.source != LAYER)}
     added = [Mount("/dev", LAYER, False, True), *(Mount(each, each, False) for each in of_host)]
-    return sorted({each.path: each for each in (*added, *mounts)}.values())
+    linked = [
+        each._replace(path=name)
+        for each in mounts
+        if not (each.is_of_host or each.shows_host)
+        for name in names_of(each.path)
+    ]
+    return sorted({each.path: each for each in (*added, *linked, *mounts)}.values())
 
 
 def access_for(reported: Sequence[Any]) -> FileAccess:
@@ -76,7 +84,7 @@ class File(NamedTuple):
         if self.mount.source != LAYER:
             return self.mount.source + self.path.removeprefix(self.mount.path)
         layer = self.instance.file_copies.get(ROOT)
-        return "" if layer is None else f"{layer.name}{self.path}"
+        return "" if layer is None else f"{layer.name}{in_run(self.path)}"
 
     def visible(self) -> str:
         """Return the host's file that the container sees."""
@@ -167,14 +175,17 @@ def find(instance: Instance, path: Any) -> File | None:
 
 
 def is_denied(instance: Instance, path: Any, mode: int) -> bool:
-    """Return whether the container's user lacks a permission; ``mode`` is as for ``os.access``."""
+    """Return whether the container's user or mount forbids a ``mode`` of ``os.access``."""
     access = instance.access
     denied = [
         *(access.unreadable_files if mode & os.R_OK else ()),
         *(access.closed_directories if mode & os.W_OK else ()),
     ]
-    file = find(instance, path) if denied else None
-    return file is not None and file.path in denied
+    if not (denied or mode & os.W_OK) or (file := find(instance, path)) is None:
+        return False
+    if mode & os.W_OK and file.mount.is_read_only:
+        return not outside_pods().run(file.stays_on_host)
+    return file.path in denied
 
 
 def redirected(instance: Instance, path: Any, *, is_change: bool = False) -> Any:

@@ -201,6 +201,29 @@ async def test_a_host_program_has_the_ids_and_permissions_of_its_user(
     assert os.stat("/var/log").st_mode == mode_on_host
 
 
+async def test_root_can_give_volumes_to_the_user_of_a_host_program(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    # With a group, root has a user namespace with one ID, as always in an ordinary user's test.
+    directories = {77: "/podwire/scratch/own", 0: "/podwire/node"}
+    expected = {f"write {path}/a": "ok" for path in directories.values()} | denied_files.IN_RUN
+    security, results = {"runAsUser": 4321, "runAsGroup": 77}, tmp_path / "results"
+    manifest = denied_files.attempting_job(
+        "given", [*expected], results, security, scratch_at="/var/run", is_read_only=True
+    )
+    for group, path in directories.items():
+        attempts = [f"mkdir {path}", f"give {path}"]
+        denied_files.add_root_attempts(manifest, attempts, tmp_path / f"root-{group}", group)
+    (project := tmp_path / "project").mkdir()
+    argv = [sys.executable, "-P", denied_files.__file__]
+    async with cluster.run(argv, image="denied", cwd=project):
+        await cluster.apply([secret("keys", key="k"), manifest])
+        await cluster.wait("job/given")
+    for group in directories:
+        assert [*json.loads((tmp_path / f"root-{group}").read_text()).values()] == ["ok", "ok"]
+    assert json.loads(results.read_text()) == expected
+
+
 async def test_coverage_is_measured_under_a_read_only_root(
     cluster: Cluster, tmp_path: Path
 ) -> None:

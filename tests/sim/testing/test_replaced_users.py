@@ -24,6 +24,8 @@ CASES: dict[str, tuple[dict[str, Any], str, dict[str, str]]] = {
         {
             "write /var/log/podwire.log": "EACCES",
             "writable /var/log": "no",
+            "write /root/podwire-file": "EACCES",
+            "write /var/run/podwire.pid": "EACCES",
             "mkdir /podwire-data/a": "EACCES",
             "remove /etc/passwd": "EACCES",
             "write /podwire/node/a": "EACCES",
@@ -62,8 +64,9 @@ CASES: dict[str, tuple[dict[str, Any], str, dict[str, str]]] = {
 
 
 async def test_the_user_is_denied_what_no_image_would_allow(
-    podwire_cluster: podwire.Cluster, tmp_path: Path
+    podwire_cluster: podwire.Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setenv("HOME", "/var/tmp")  # the host's home is writable, even if that is /root
     await podwire_cluster.apply(secret("keys", key="k"))
     async with podwire_cluster.serve(denied_files.main, image="denied"):
         for name, (security, prepare, expected) in CASES.items():
@@ -72,3 +75,18 @@ async def test_the_user_is_denied_what_no_image_would_allow(
             await podwire_cluster.apply(job)
             await podwire_cluster.wait(f"job/{name}")
             assert json.loads(results.read_text()) == expected, name
+
+
+async def test_a_volume_at_run_or_var_run_has_both_names(
+    podwire_cluster: podwire.Cluster, tmp_path: Path
+) -> None:
+    await podwire_cluster.apply(secret("keys", key="k"))
+    async with podwire_cluster.serve(denied_files.main, image="denied"):
+        for name, path in {"run": "/run", "var-run": "/var/run"}.items():
+            results = tmp_path / name
+            job = denied_files.attempting_job(
+                name, [*denied_files.IN_RUN], results, {}, scratch_at=path, is_read_only=True
+            )
+            await podwire_cluster.apply(job)
+            await podwire_cluster.wait(f"job/{name}")
+            assert json.loads(results.read_text()) == denied_files.IN_RUN, name

@@ -28,7 +28,7 @@ import msgpack
 
 from podwire.agents.kubelet.container import EXIT_KILLED, Container
 from podwire.agents.kubelet.replaced_images import variables_of
-from podwire.agents.kubelet.replaced_users import file_access_of
+from podwire.agents.kubelet.replaced_users import file_access_of, forget_owners
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame
 from podwire.emulator.base.waits import shielded
 from podwire.emulator.host.control.program_annotations import HOST_PROGRAM
@@ -201,6 +201,10 @@ class HostContainer(Container):
         env = variables_of(self) if self.rule else env
         mounts = self._keeper.worker.mounts_of(self)
         access = file_access_of(self)
+        if access.uid:
+            self._keeper.worker.undo_chown(self)
+        elif self.rule:
+            forget_owners(self)
         self._keeper.send(start=True, env=env, account=account, mounts=mounts, access=access)
 
     async def _report_ready(self) -> None:

@@ -61,11 +61,9 @@ DENIED: Final = {
     "userfaultfd": (323, 282),
     "vhangup": (153, 58),
 }
+CHOWN: Final = {"chown": (92, 0), "fchown": (93, 55), "fchownat": (260, 54), "lchown": (94, 0)}
 PRETENDED: Final = {
-    "chown": (92, 0),
-    "fchown": (93, 55),
-    "fchownat": (260, 54),
-    "lchown": (94, 0),
+    **CHOWN,
     "setfsgid": (123, 152),
     "setfsuid": (122, 151),
     "setgid": (106, 144),
@@ -132,6 +130,23 @@ def filter_of(machine: str, *, pretends: bool) -> list[Instruction]:
         Instruction(RETURN, 0, 0, ERROR | EPERM),
         Instruction(RETURN, 0, 0, ALLOW),
     ]
+
+
+def chown_filter_of(machine: str) -> list[Instruction]:
+    """Return a filter that only lets ``chown`` succeed without effect; see ``filter_of``."""
+    arch = AUDIT_ARCHES[machine]
+    column = list(AUDIT_ARCHES).index(machine)
+    made = [
+        Instruction(LOAD, 0, 0, ARCH),
+        Instruction(IF_EQUAL, 1, 0, arch),
+        Instruction(RETURN, 0, 0, ALLOW),
+        Instruction(LOAD, 0, 0, NUMBER),
+    ]
+    for numbers in CHOWN.values():
+        if numbers[column]:
+            made.append(Instruction(IF_EQUAL, 0, 1, numbers[column]))
+            made.append(Instruction(RETURN, 0, 0, ERROR))
+    return [*made, Instruction(RETURN, 0, 0, ALLOW)]
 
 
 def packed(instructions: list[Instruction]) -> bytes:
