@@ -13,17 +13,20 @@ import itertools
 import traceback
 import types
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.testing.instances.errors import is_users
 from podwire.testing.instances.instance import outside_pods
-from podwire.testing.instances.ownership import MAX_OBJECTS, is_process_wide
+from podwire.testing.instances.ownership import is_process_wide
 from podwire.testing.instances.thread_exit import prepare_remains
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.testing.instances.instance import Instance
+
+# The search for a coroutine ends after this many objects; it visits the nearest ones first.
+MAX_OBJECTS: Final = 20_000
 
 
 def abandon_foreign_loop(instance: Instance, waiting: types.FrameType) -> None:

@@ -20,16 +20,16 @@ import threading
 import traceback
 import types
 import weakref
-from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.testing.instances.errors import is_users
+from podwire.testing.instances.object_search import ObjectSearch
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Container, Iterable, Mapping
+    from collections.abc import Callable, Collection, Container, Iterable, Mapping
 
-# Each search ends after this many objects; it visits the nearest ones first.
-MAX_OBJECTS: Final = 20_000
+# Older objects without a finalizer are remembered until a batch reaches this number, nearest first.
+MAX_PLAIN_OBJECTS: Final = 20_000
 _PROCESS_WIDE: Final = (
     type,
     types.ModuleType,
@@ -54,12 +54,15 @@ def is_process_wide(cls: type) -> bool:
     return issubclass(cls, _PROCESS_WIDE) or str(cls.__module__).startswith("podwire.")
 
 
-def _is_opaque(cls: type, known: dict[int, bool]) -> bool:
+def _is_opaque(cls: type) -> bool:
     """A task leads to the variables of its owner, and a fixture to the whole test session."""
-    if id(cls) not in known:
-        is_pytests = str(cls.__module__).startswith("_pytest.")
-        known[id(cls)] = is_process_wide(cls) or is_pytests or issubclass(cls, asyncio.Future)
-    return known[id(cls)]
+    is_pytests = str(cls.__module__).startswith("_pytest.")
+    return is_process_wide(cls) or is_pytests or issubclass(cls, asyncio.Future)
+
+
+def _is_plain(cls: type) -> bool:
+    """Return whether the objects of a class are data without a finalizer."""
+    return not (_is_opaque(cls) or cls is types.FunctionType or hasattr(cls, "__del__"))
 
 
 def is_podwires_code(target: Any) -> bool:
@@ -85,24 +88,27 @@ class OlderObjects:
         self._weak: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
         # Those with a finalizer whose ``__slots__`` allow no weak reference.
         self._strong: dict[int, object] = {}
-        seen: dict[int, object] = {}
-        known: dict[int, bool] = {}
-        waiting = deque(roots)
-        while waiting and len(seen) < MAX_OBJECTS:
-            each = waiting.popleft()
-            if id(each) in seen:
-                continue
-            seen[id(each)] = each
-            found = _users_variables(each)
-            if found is None and not _is_opaque(type(each), known):
-                self._add(each)
-                found = gc.get_referents(each)
-            waiting.extend(filter(gc.is_tracked, found or ()))
+        self._plain_count = 0
+        is_plain = functools.cache(_is_plain)
+        ObjectSearch(functools.partial(self._is_passed_over, is_plain)).run(roots, self._visit)
+
+    def _is_passed_over(self, is_plain: Callable[[type], bool], cls: type) -> bool:
+        """An instance without a finalizer matters if it holds a file: see ``interpreter_exit``."""
+        is_full = self._plain_count >= MAX_PLAIN_OBJECTS
+        return (is_full or cls.__module__ == "builtins") and is_plain(cls)
+
+    def _visit(self, target: object) -> list[object]:
+        found = _users_variables(target)
+        if found is None and not _is_opaque(type(target)):
+            self._add(target)
+            found = gc.get_referents(target)
+        return found or []
 
     def _add(self, target: Any) -> None:
         cls = type(target)
         if cls.__module__ == "builtins" and not _is_started_generator(target):
             return  # the cleanup of a generator belongs to the code that starts it
+        self._plain_count += not hasattr(cls, "__del__")
         if cls.__weakrefoffset__:
             self._weak[id(target)] = target
         elif hasattr(cls, "__del__"):
@@ -149,24 +155,20 @@ def _is_unlisted(function: Any, module: object) -> bool:
 def held_by_the_living(
     loop: asyncio.AbstractEventLoop, dead_threads: Collection[int], shared: Container[int]
 ) -> set[int]:
-    """Return the IDs of the objects to which running functions have their own references.
+    """Return the identities of the objects to which running functions have their own references.
 
-    ``shared`` has the IDs of those that the dead code could reach, at which each path ends.
+    ``shared`` has the identities of those that the dead code could reach, at which each path ends.
     """
-    seen: dict[int, object] = {}
-    known: dict[int, bool] = {}
-    waiting = deque([*_task_variables(loop), *_thread_variables(dead_threads)])
-    while waiting and len(seen) < MAX_OBJECTS:
-        each = waiting.popleft()
-        if id(each) in seen:
-            continue
-        seen[id(each)] = each
-        cls = type(each)
-        if id(each) in shared or cls is types.FunctionType or is_podwires_code(each):
-            continue
-        if not _is_opaque(cls, known):
-            waiting.extend(filter(gc.is_tracked, gc.get_referents(each)))
-    return set(seen)
+    search = ObjectSearch(functools.cache(_is_plain), boundary=shared)
+    search.run([*_task_variables(loop), *_thread_variables(dead_threads)], _own_references)
+    return set(search.recorded)
+
+
+def _own_references(target: object) -> list[object]:
+    cls = type(target)
+    if cls is types.FunctionType or is_podwires_code(target) or _is_opaque(cls):
+        return []
+    return gc.get_referents(target)
 
 
 def _task_variables(loop: asyncio.AbstractEventLoop) -> list[object]:

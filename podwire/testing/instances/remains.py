@@ -14,14 +14,16 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import functools
 import gc
 import io
+import socket
 import sys
 import types
-from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.finalizers import disable_finalizer
+from podwire.testing.instances.object_search import ObjectSearch, identity
 from podwire.testing.instances.ownership import (
     FRAME_ATTRIBUTES,
     OlderObjects,
@@ -33,9 +35,12 @@ from podwire.testing.instances.ownership import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable
 
-# The search ends after this many objects of one instance; it visits the nearest ones first.
-MAX_OBJECTS: Final = 200_000
 _NAMED: Final = (types.ModuleType, types.FunctionType, type)
+# These have no finalizer to disable, but the search must not pass over them: running functions can
+# also see the value of a cell, and a socket may have to be closed.
+_RECORDED: Final = (types.CellType, socket.socket)
+# The locks of this package know which task holds them.
+_ANYIO: Final = "anyio."
 _RUNNING_CODE: Final = (asyncio.Task, types.CoroutineType)
 
 
@@ -44,6 +49,7 @@ class _Kind(enum.Enum):
 
     SKIPPED = enum.auto()
     PLAIN = enum.auto()
+    RECORDED = enum.auto()
     FINALIZED = enum.auto()
     FUNCTION = enum.auto()
     SUSPENDED = enum.auto()
@@ -53,8 +59,10 @@ class Remains:
     """What a crashed instance could reach.  The objects stay alive until ``clear``."""
 
     def __init__(self) -> None:
-        self._objects: dict[int, object] = {}
         self._kinds: dict[type, _Kind] = {}
+        self._search = ObjectSearch(functools.partial(_is_plain, self._kinds))
+        # The objects that are not plain data, by identity.
+        self._visited: dict[int, object] = {}
         # The variables of the modules that the search has entered.
         self._modules: list[dict[str, Any]] = []
         # The evidence for objects that belong to other code: see ``ownership``.
@@ -67,28 +75,27 @@ class Remains:
 
     def add(self, roots: Iterable[object]) -> None:
         """Disable the finalizers of some objects, and of all that they refer to."""
-        waiting = deque(roots)
         finalized: list[object] = []
-        while waiting and len(self._objects) < MAX_OBJECTS:
-            each = waiting.popleft()
-            if id(each) not in self._objects and not _is_living_task(each):
-                self._objects[id(each)] = each
-                waiting.extend(filter(gc.is_tracked, self._visit(each, finalized)))
+        self._search.run(roots, functools.partial(self._visit, finalized))
         spared = self._of_the_living(finalized)
         for each in finalized:
-            if id(each) in spared:
-                self._objects.pop(id(each), None)  # its owner decides when it is freed
+            if identity(each) in spared:
+                self._forget(each)  # its owner decides when it is freed
             else:
                 self._disable(each)
 
     def _of_the_living(self, finalized: list[object]) -> set[int]:
-        """Return the IDs of those objects that belong to the test or to another pod."""
+        """Return the identities of those objects that belong to the test or to another pod."""
         data = [each for each in finalized if not issubclass(type(each), _RUNNING_CODE)]
-        older = {id(each) for each in data if each in self.older}
-        undecided = {id(each) for each in data if not is_podwires_code(each)} - older
+        older = {identity(each) for each in data if each in self.older}
+        undecided = {identity(each) for each in data if not is_podwires_code(each)} - older
         if not undecided:
             return older
-        return older | (undecided & self.held_by_the_living(self._objects))
+        return older | (undecided & self.held_by_the_living(self._search.recorded))
+
+    def _forget(self, target: object) -> None:
+        self._search.forget(target)
+        self._visited.pop(identity(target), None)
 
     def _disable(self, target: object) -> None:
         disable_finalizer(target)
@@ -105,11 +112,11 @@ class Remains:
         self.add(roots)
 
     def __contains__(self, target: object) -> bool:
-        return id(target) in self._objects
+        return identity(target) in self._visited
 
     def objects(self) -> list[object]:
-        """Return all that has been found so far."""
-        return list(self._objects.values())
+        """Return what has been found so far, except plain data."""
+        return list(self._visited.values())
 
     def packages(self) -> set[str]:
         """Return the packages whose modules, functions, classes or objects have been found."""
@@ -120,15 +127,20 @@ class Remains:
 
     def clear(self) -> None:
         """Let Python free the objects."""
-        self._objects.clear()
+        self._search.recorded.clear()
+        self._visited.clear()
         self._kinds.clear()
         self._modules.clear()
 
-    def _visit(self, target: Any, finalized: list[object]) -> list[object]:
+    def _visit(self, finalized: list[object], target: Any) -> list[object]:
         """Append an object to ``finalized`` if it has a finalizer; return those to visit next."""
         cls = type(target)
-        kind = self._kinds.get(cls) or self._kinds.setdefault(cls, _kind_of(cls))
-        if kind is _Kind.PLAIN:
+        kind = _cached_kind(self._kinds, cls)
+        if _is_living_task(target):
+            self._search.forget(target)  # it may be added when it has ended
+            return []
+        self._visited[identity(target)] = target
+        if kind in (_Kind.PLAIN, _Kind.RECORDED):
             return gc.get_referents(target)
         if kind is _Kind.SKIPPED:
             return []
@@ -143,9 +155,8 @@ class Remains:
 
     def _module_variables(self, variables: dict[str, Any]) -> list[object]:
         """Return the data of a module and its classes, where dead code may have stored objects."""
-        if id(variables) in self._objects:
+        if not self._search.record([variables]):
             return []
-        self._objects[id(variables)] = variables
         package = str(variables.get("__name__")).partition(".")[0]
         if package == "podwire" or package in sys.stdlib_module_names:
             return []
@@ -173,6 +184,14 @@ def _is_living_task(target: Any) -> bool:
     return issubclass(type(target), asyncio.Task) and not target.done()
 
 
+def _is_plain(kinds: dict[type, _Kind], cls: type) -> bool:
+    return _cached_kind(kinds, cls) is _Kind.PLAIN
+
+
+def _cached_kind(kinds: dict[type, _Kind], cls: type) -> _Kind:
+    return kinds.get(cls) or kinds.setdefault(cls, _kind_of(cls))
+
+
 def _kind_of(cls: type) -> _Kind:
     if issubclass(cls, asyncio.Task):
         return _Kind.FINALIZED
@@ -189,4 +208,6 @@ def _kind_of(cls: type) -> _Kind:
     for name in ("__del__", method):
         if isinstance(getattr(cls, name, None), types.FunctionType):
             return _Kind.FINALIZED
+    if issubclass(cls, _RECORDED) or str(cls.__module__).startswith(_ANYIO):
+        return _Kind.RECORDED
     return _Kind.PLAIN

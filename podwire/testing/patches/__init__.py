@@ -2,4 +2,5 @@
 
 ``table`` lists each target with its reason and tested versions.  ``installer`` replaces only those
 targets, and raises if one is missing.  The hooks are next to the features that need them.
+``class_methods`` finds the methods that were bound before their class was patched.
 """

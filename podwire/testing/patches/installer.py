@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import gc
 import pkgutil
 import sys
 import threading
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.base.cpython import redirects, tuning
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.user_warnings import issue_warning
+from podwire.testing.patches.class_methods import bound_to
 from podwire.testing.patches.import_hook import ImportHook
 from podwire.testing.patches.replacements import replace
 from podwire.testing.patches.table import (
@@ -152,9 +152,10 @@ def _hooked(hook: Hook, original: Any) -> Callable[..., Any]:
 
 def _redirect_bound(cls: type, names: list[str], undo: contextlib.ExitStack) -> None:
     """Redirect class methods that were bound earlier, as in ``default_factory=datetime.now``."""
-    for each in gc.get_referrers(cls):
-        if type(each) is BuiltinFunctionType and each.__name__ in names:
-            undo.callback(redirects.redirect(each, lambda real: getattr(cls, real.__name__)))
+    methods = bound_to(cls, tuple(names))
+    for each in methods.find():
+        undo.callback(redirects.redirect(each, lambda real: getattr(cls, real.__name__)))
+    undo.callback(methods.mark)
 
 
 def _redirect_methods(methods: list[Any], cls: Any, name: str, undo: contextlib.ExitStack) -> None:

@@ -22,7 +22,6 @@ from unittest.mock import ANY
 import anyio
 import pytest
 
-from podwire.testing.instances import remains as remains_module
 from podwire.testing.instances.holdings import Holdings
 from podwire.testing.instances.instance import Instance
 from podwire.testing.instances.remains import Remains
@@ -321,7 +320,7 @@ def test_the_peer_of_a_unix_socket_reads_end_of_file() -> None:
     in_real_time(check)
 
 
-def test_only_reachable_objects_lose_their_finalizer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_reachable_objects_lose_their_finalizer() -> None:
     module = types.ModuleType("application")
     code = """
 finalized = []
@@ -338,11 +337,9 @@ def function(default=Resource("a default")): pass
     remains = Remains()
     remains.add([module.function, other, threading.current_thread, threads_in_pods.__wrapped__])
     assert len(remains.objects()) < 30  # it enters neither the standard library nor Podwire
-    monkeypatch.setattr(remains_module, "MAX_OBJECTS", len(remains.objects()) + 1)
-    remains.add([module.Resource("the last one"), module.Resource("above the limit")])
     remains.clear()
     del module.resource, module.Holder.resource, module.function, other.resource
-    assert module.finalized == ["above the limit", "in another module"]
+    assert module.finalized == ["in another module"]
 
 
 def test_holdings_are_released_once_for_their_owner_in_reverse_order() -> None:
