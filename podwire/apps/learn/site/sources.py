@@ -43,7 +43,7 @@ _UNUSED: Final = re.compile(
     r"|^podwire/emulator/host/linux/(confinement|containers|host_namespaces|image_roots)\."
     r"|^podwire/emulator/host/linux/(denials|image_users|layers|overlays|pause)\."
     r"|^podwire/emulator/host/linux/(program|program_output)\."
-    r"|^podwire/emulator/host/(mounts|linux/(route_import|router_link|runner(_client)?))\."
+    r"|^podwire/emulator/host/linux/(route_import|router_link|runner(_client)?)\."
     r"|^podwire/agents/node/control/programs/(host_containers|joined)\."
     r"|^podwire/agents/routed/node/(process|real_node)\."
     r"|^podwire/apps/learn/(session|(walkthrough_)?verification)\.py"
