@@ -98,10 +98,10 @@ def test_a_link_fault_between_two_pods_also_breaks_their_services(pods: Pods) ->
     assert pods.reaches(pods.a, SERVICE)
 
 
-def connect(pods: Pods, address: str, port: int = 80) -> Callable[[], bool]:
-    """Connect a to b; return a function that sends a byte, and says whether it has arrived."""
+def connect(pods: Pods, source: NetNs, address: str, port: int = 80) -> Callable[[], bool]:
+    """Connect to b; return a function that sends a byte, and says whether it has arrived."""
     listener = pods.b.sockets.tcp_listen(0, port, 1)
-    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(address), port))
+    client = source.sockets.tcp_connect(Endpoint(parse_ip(address), port))
     pods.segment.advance(0.01)
     server = listener.accept()
 
@@ -119,7 +119,7 @@ def test_a_bystander_uses_the_flow_cache_until_its_address_matches(
     pods: Pods, address: str, names: tuple[str, ...]
 ) -> None:
     pods.fail(cut(*names))
-    send = connect(pods, address)
+    send = connect(pods, pods.a, address)
     assert all(send() for _ in range(40))
     before = [kernel.flows.hits for kernel in pods.segment.kernels]
     assert send()
@@ -129,12 +129,22 @@ def test_a_bystander_uses_the_flow_cache_until_its_address_matches(
     assert not send()
 
 
-@pytest.mark.parametrize("address", [B, SERVICE])
-def test_traffic_on_another_port_does_not_hide_a_fault(pods: Pods, address: str) -> None:
-    pods.fail(cut("a", "b", port=81))
-    send = connect(pods, address)
+def test_traffic_on_another_port_does_not_hide_a_fault(pods: Pods) -> None:
+    # Within a node, no outer source port keeps the two connections apart in the flow cache.
+    pods.fail(cut("c", "b", port=81))
+    send = connect(pods, pods.c, B)
     assert all(send() for _ in range(40))
-    assert not connect(pods, address, 81)()
+    assert not connect(pods, pods.c, B, 81)()
+
+
+@pytest.mark.parametrize("address", [B, SERVICE])
+def test_a_packet_that_survives_does_not_end_the_loss(pods: Pods, address: str) -> None:
+    pods.fail(cut("a", "b", one_way=True, loss=30))
+    echoes = pods.a.sockets.ping_open()
+    for number in range(200):
+        echoes.send(parse_ip(address), number, bytes(56))
+        pods.segment.advance(0.001)
+    assert 30 < pods.segment.kernels[1].root.drops[DropReason.LINK_BROKEN].packets < 90
 
 
 def test_a_one_way_fault_drops_only_the_replies_through_a_service(pods: Pods) -> None:
