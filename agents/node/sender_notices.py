@@ -24,12 +24,16 @@ class SenderNotices:
     """Sends and receives the notices of one node."""
 
     def __init__(
-        self, config: NodeConfig, log: logging.Logger, node_of: Callable[[int], str]
+        self,
+        config: NodeConfig,
+        log: logging.Logger,
+        node_of: Callable[[int], str],
+        on_change: Callable[[], None],
     ) -> None:
         self._config = config
         self._log = log
         self._sending: dict[asyncio.Task[None], None] = {}
-        self.senders = RealSenders(node_of, self._start)
+        self.senders = RealSenders(node_of, self._start, on_change)
 
     def receive(self, notice: SenderNotice) -> None:
         """Take a notice, unless it is for another node."""

@@ -275,8 +275,8 @@ class FaultMeter:
 
     def _was_counted_at_sender(self, fault: LinkFault, packet: Packet) -> bool:
         """Return whether a fault with one side applies to both pods of a packet."""
-        applied, ends = self._kernel.pod_impairments, self.ownership.ends_of(packet)
-        if fault.far or applied is None or ends is None:
+        applied = self._kernel.pod_impairments
+        if fault.far or applied is None or (ends := self.ownership.ends_of(packet)) is None:
             return False
         return not any(
             applied.targets(end).isdisjoint(fault.near) for end in (ends.client, ends.server)

@@ -125,6 +125,37 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
         seq = (seq + size) & 0xFFFFFFFF
 
 
+def segment_sizes(data: bytes, gso_size: int) -> list[int]:
+    """Return the lengths of a super-segment's segments."""
+    headers = segment_length(data, 0)
+    full, rest = divmod(len(data) - headers, gso_size)
+    return [headers + gso_size] * full + ([headers + rest] if rest else [])
+
+
+def part(data: bytes, gso_size: int, first: int, stop: int) -> tuple[bytes, int]:
+    """Return the segments ``first`` to ``stop - 1`` of bare TCP as one packet, and its gso_size."""
+    ip_len, start = _header_at(data, 0)[0], segment_length(data, 0)
+    begin, end = start + first * gso_size, start + stop * gso_size
+    header = bytearray(data[:start])
+    if first:
+        seq = int.from_bytes(header[ip_len + 4 : ip_len + 8], "big") + first * gso_size
+        header[ip_len + 4 : ip_len + 8] = (seq & 0xFFFFFFFF).to_bytes(4, "big")
+        header[ip_len + 13] &= ~CWR
+    if end < len(data):
+        header[ip_len + 13] &= ~(FIN | PSH)
+    payload, ip_header = data[begin:end], bytes(header[:ip_len])
+    if data[0] >> 4 == 6:
+        ip_header = ipv6.with_payload_length(ip_header, start - ip_len + len(payload))
+    else:
+        ident, frag = _LENGTH_IDENT.unpack_from(data, 4)
+        ip_header = ipv4.with_total_length(
+            ip_header, start + len(payload), (ident + first) & 0xFFFF, frag
+        )
+    packet = b"".join((ip_header, header[ip_len:], payload))
+    # A single segment needs its checksum.
+    return (packet, gso_size) if len(payload) > gso_size else (segments(packet, gso_size)[0], 0)
+
+
 def segment_length(data: bytes, gso_size: int) -> int:
     """Return the length of a full segment of a super-segment, which may be in a tunnel."""
     start, proto = _header_at(data, 0)

@@ -37,6 +37,17 @@ def super_segments(draw) -> tuple[bytes, int]:
     return packet, draw(st.integers(1, 1500))
 
 
+@given(super_segments(), st.data())
+def test_a_part_has_the_same_segments(given_: tuple[bytes, int], chosen: st.DataObject) -> None:
+    data, size = given_
+    pieces = gso.segments(data, size)
+    assert gso.segment_sizes(data, size) == [*map(len, pieces)]
+    first = chosen.draw(st.integers(0, len(pieces) - 1))
+    stop = chosen.draw(st.integers(first + 1, len(pieces)))
+    part, gso_size = gso.part(data, size, first, stop)
+    assert (gso.segments(part, gso_size) if gso_size else [part]) == pieces[first:stop]
+
+
 @given(super_segments(), st.binary(max_size=22))
 def test_segments_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -> None:
     data, size = given_

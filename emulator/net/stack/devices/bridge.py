@@ -22,6 +22,7 @@ from podwire.emulator.net.wire import ipv4, ipv6
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, ETHERTYPE_IPV6
 
 if TYPE_CHECKING:
+    from podwire.emulator.net.stack.flow_cache.log import FlowLog
     from podwire.emulator.net.stack.ip.path import IpPath
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Packet
@@ -284,10 +285,12 @@ class Bridge(Device):
                 return
         self._transmit(out, skb)
 
-    def _resume(self, out: Device, original: Skb, data: bytes) -> None:
-        """Transmit a segment of ``original`` that has passed its impairments."""
-        skb = original.copy()
-        skb.data, skb.gso_size, skb.packet = data, 0, original.packet
+    def _resume(
+        self, out: Device, original: Skb, data: bytes, gso_size: int, flow: FlowLog | None
+    ) -> None:
+        """Transmit a packet of ``original``'s flow that has passed its impairments."""
+        skb = original.with_data(data)
+        skb.gso_size, skb.flow = gso_size, flow
         if out.master is self:
             self._transmit(out, skb)
 

@@ -3,19 +3,39 @@
 from __future__ import annotations
 
 import heapq
-from typing import TYPE_CHECKING, Final
+import math
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.wire import ip, ipv4, ipv6
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from podwire.emulator.net.faults import Impairment
 
 # Packets in flight on one link; netem's default limit.  More are dropped.
 MAX_WAITING: Final = 1000
+# The longest time for which a rate limit carries a burst.  Delivering each segment of a batch by
+# itself would cost a timer and an ACK for each.  Linux's TCP gives netem packets of this length:
+# a millisecond at its pacing rate, which is up to twice the actual one (tcp_tso_autosize).
+MAX_BURST_S: Final = 0.002
+# The rounding error of arrival times.
+_PRECISION_S: Final = 1e-7
+
+
+class Burst(NamedTuple):
+    """The packets ``first`` to ``stop - 1`` of a batch, which arrive together.
+
+    If a bit was flipped, the burst has one packet, and ``corrupted`` has its bytes.
+    """
+
+    at: float
+    first: int
+    stop: int
+    corrupted: bytes = b""
 
 
 class ImpairedLink:
@@ -109,6 +129,64 @@ def traverse(
         if not arriving:
             return _lost_on(link)
     return arriving
+
+
+def schedule(
+    links: Sequence[ImpairedLink],
+    sizes: Sequence[int],
+    read: Callable[[int], bytes],
+    now: float,
+    *,
+    is_urgent: bool = False,
+) -> tuple[list[Burst], dict[int, Drop]]:
+    """Pass a batch through impairments; return what arrives when, and the drops by position.
+
+    Each packet has its own fate.  ``sizes`` are the lengths of the IP packets on the link.
+    ``read`` returns the packet at a position, and is called only if a link may corrupt it.
+    """
+    corrupts, slowest = False, math.inf
+    for link in links:
+        corrupts = corrupts or link.impairment.corrupt > 0
+        slowest = min(slowest, link.impairment.rate or math.inf)
+    bursts: list[Burst] = []
+    drops: dict[int, Drop] = {}
+    # The arrivals of intact packets that follow each other without a pause, from ``first`` on.
+    first, train = 0, list[float]()
+    for position, size in enumerate(sizes):
+        packet = read(position) if corrupts else b""
+        arriving = traverse(links, packet, now, size - len(packet), is_urgent=is_urgent)
+        if isinstance(arriving, Drop):
+            drops[position] = arriving
+            continue
+        for at, data in arriving:
+            is_next = data is packet and position == first + len(train)
+            if train and not (is_next and 0 <= at - train[-1] <= size * 8 / slowest + _PRECISION_S):
+                bursts += _bursts_of(first, train)
+                train = []
+            if data is not packet:
+                bursts.append(Burst(at, position, position + 1, data))
+                continue
+            if not train:
+                first = position
+            train.append(at)
+    return bursts + _bursts_of(first, train), drops
+
+
+def _bursts_of(first: int, arrivals: list[float]) -> list[Burst]:
+    """Divide consecutive packets into bursts, each of which arrives with its last packet.
+
+    The bursts are equal: TCP sends as much as was acknowledged, so a small rest would stay small.
+    """
+    count = len(arrivals)
+    if count < 2:
+        return [Burst(arrivals[0], first, first + 1)] if arrivals else []
+    interval_s = (arrivals[-1] - arrivals[0]) / (count - 1)
+    largest = max(1, int(MAX_BURST_S / interval_s)) if interval_s else count
+    parts = math.ceil(count / largest)
+    bounds = [count * part // parts for part in range(parts + 1)]
+    return [
+        Burst(arrivals[stop - 1], first + start, first + stop) for start, stop in pairwise(bounds)
+    ]
 
 
 def certain_drop(links: Iterable[ImpairedLink], size: int) -> Drop | None:

@@ -50,8 +50,14 @@ class _Notices:
 class RealSenders:
     """The notices that one node has sent and received; they outlast its faults."""
 
-    def __init__(self, node_of: Callable[[int], str], notify: Notify) -> None:
-        """``node_of`` returns the other node that has an address, or ""."""
+    def __init__(
+        self, node_of: Callable[[int], str], notify: Notify, on_change: Callable[[], None]
+    ) -> None:
+        """``node_of`` returns the other node that has an address, or "".
+
+        A notice can replace another one, on which a cached flow relies; ``on_change`` follows each.
+        """
+        self._on_change = on_change
         self._node_of = node_of
         self._notify = notify
         self._sent = _Notices()
@@ -65,6 +71,7 @@ class RealSenders:
     def receive(self, arriving: Tuple, sender: int) -> None:
         """Take another node's notice."""
         self._received.put(arriving, sender)
+        self._on_change()
 
     def announce(self, leaving: Tuple, sender: int) -> bool:
         """Name the sender of the packets that leave with a tuple; return whether they must wait.
@@ -79,17 +86,18 @@ class RealSenders:
         if not node:
             return False
         self._sent.put(leaving, sender)
+        self._on_change()
         self._held[leaving] = []
         self._notify(node, leaving, sender, partial(self._release, leaving))
         return leaving in self._held
 
-    def hold(self, leaving: Tuple, deliver: Callable[[bytes], None], data: bytes) -> None:
+    def hold(self, leaving: Tuple, deliver: Callable[[], None]) -> None:
         """Deliver a packet as soon as no notice about a tuple is on its way."""
         held = self._held.get(leaving)
         if held is None:
-            deliver(data)
+            deliver()
         elif len(held) < MAX_HELD:
-            held.append(partial(deliver, data))
+            held.append(deliver)
 
     def _release(self, leaving: Tuple) -> None:
         for deliver in self._held.pop(leaving):

@@ -88,14 +88,17 @@ class Tap(Device):
         nested tunnels, so that the loop ends as it does with a tunnel in the kernel.
         """
         kernel = self.ns.kernel
-        outer_depth = kernel.nested_tunnels
+        outer_depth, outer_batch = kernel.nested_tunnels, kernel.after_batch
+        after_batch = kernel.after_batch = []
         try:
             while datagrams := take():
                 kernel.nested_tunnels += 1
                 for datagram, address in datagrams:
                     send(datagram, address)
         finally:
-            kernel.nested_tunnels = outer_depth
+            kernel.nested_tunnels, kernel.after_batch = outer_depth, outer_batch
+            for flush in after_batch:
+                flush()
 
     def _xmit(self, skb: Skb) -> Drop | None:
         if skb.flow is not None:

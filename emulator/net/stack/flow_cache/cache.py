@@ -7,7 +7,8 @@ packet that went in and the one that came out (addresses, ports, TTL, bytes in f
 ``FlowEntry``, found by the header bytes that decide how a packet is handled.  Batches of equal
 datagrams of one flow are then rewritten with one struct call per packet; TCP segments for a local
 socket are joined to super-segments as GRO does.  Checksums are verified before they are adjusted,
-so a corrupt packet takes the slow path and is dropped there.
+so a corrupt packet takes the slow path and is dropped there.  A fault of pods is a stage at which
+one entry ends, and behind which another begins (``devices/fault_stage.py``).
 
 An entry is invalid after any configuration change (the kernel's generation), after a change of its
 conntrack entry, and during a capture or trace.  Packets with IP options or extension headers,
@@ -38,6 +39,7 @@ from podwire.emulator.net.stack.gso import VXLAN_OUTER, vxlan_outer_length
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, UDP, Drop, Packet
 
 if TYPE_CHECKING:
+    from podwire.emulator.net.stack.devices.fault_stage import FaultStage
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -119,13 +121,17 @@ class FlowCache:
     def __len__(self) -> int:
         return len(self._entries)
 
+    def clear(self) -> None:
+        """Forget all flows."""
+        self._entries.clear()
+        self._seen.clear()
+        self._shared.clear()
+        self._repeats.clear()
+
     def _usable(self) -> bool:
         kernel = self._kernel
         if self._generation != kernel.generation:
-            self._entries.clear()
-            self._seen.clear()
-            self._shared.clear()
-            self._repeats.clear()
+            self.clear()
             self._generation = kernel.generation
         return not kernel.observed
 
@@ -317,6 +323,23 @@ class FlowCache:
             dev.receive_carrier_slow_path(src_ip, payload, miss.flow, gso_size)
         self._kernel.drain()
         self._learn(miss, payload, prefix, outer=bool(prefix) and not is_vxlan)
+
+    # -- from faults -----------------------------------------------------------------------------
+
+    def resume(self, stage: FaultStage, data: bytes, gso_size: int) -> None:
+        """Take an intact packet that an entry has given to a fault, and that is due."""
+        miss: _Miss | None = _NOTHING_TO_LEARN
+        if not self._kernel.draining and self._usable():
+            key = None
+            if found := flow_key(data, 0, 0, len(data)):
+                key = (stage, found)
+                if self._repeat_one(key, data, 0, gso_size):
+                    return
+            miss = self._share(stage, key, data, 0, gso_size)
+        if miss is not None:
+            stage.proceed(data, gso_size, miss.flow)
+            self._kernel.drain()
+            self._learn(miss, data, 0)
 
     # -- from sockets ----------------------------------------------------------------------------
 

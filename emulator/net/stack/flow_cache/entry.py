@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.stack import gso
+from podwire.emulator.net.stack.devices.fault_stage import FaultStage
 from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, Underlay
 from podwire.emulator.net.stack.flow_cache.ipv4.outer import Ipv4OuterReader, Ipv4OuterWriter
 from podwire.emulator.net.stack.flow_cache.ipv4.rewrite import Ipv4Rewrite
@@ -174,7 +175,7 @@ class FlowEntry:
             payload if count * size == len(payload) else payload[position : position + count * size]
         )
         outer = self._outer_in
-        if self.rewrite.is_tcp and self._kind == "local":
+        if self.rewrite.is_tcp and self._kind in ("local", "fault"):
             if outer is None:
                 done = self._join(batch, size, prefix, now)
             else:
@@ -224,7 +225,7 @@ class FlowEntry:
                 receiver.ns.count_drop(drop, None)
             return
         for data in packets:
-            self._deliver(data, 0)
+            self._pass_on(data, 0)
 
     def _deliver(self, data: bytes, gso_size: int) -> None:
         ns: NetNs = self._receiver
@@ -236,7 +237,7 @@ class FlowEntry:
     # -- joining TCP segments (tcp_gro_receive) --------------------------------------------------
 
     def _join(self, batch: bytes, size: int, prefix: int, now: float) -> int:
-        """Join consecutive segments for a local socket; returns their number, which is never 1."""
+        """Join consecutive segments for a socket or a fault; returns their number, never 1."""
         if len(batch) < 2 * size:
             return 0
         rewrite = self.rewrite
@@ -289,7 +290,7 @@ class FlowEntry:
         if not self._account(1, octets, now):
             return 0
         head = rewrite.packet(batch[prefix : prefix + header_len])
-        self._deliver(gso.joined(head, payloads, flags), mss)
+        self._pass_on(gso.joined(head, payloads, flags), mss)
         return len(payloads)
 
     # -- single packets --------------------------------------------------------------------------
@@ -320,7 +321,10 @@ class FlowEntry:
     def _pass_on(self, rewritten: bytes, gso_size: int) -> None:
         receiver = self._receiver
         if not isinstance(receiver, Underlay):
-            self._deliver(rewritten, gso_size)
+            if isinstance(receiver, FaultStage):
+                receiver.repeat(rewritten, gso_size)
+            else:
+                self._deliver(rewritten, gso_size)
             return
         if self._outer_out is None:
             payload = self._prefix + rewritten

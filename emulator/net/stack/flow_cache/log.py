@@ -72,10 +72,10 @@ class FlowLog:
 
 
 class FlowOutput(NamedTuple):
-    """Where a packet left the packet path: ``kind`` is ``vxlan``, ``carrier`` or ``local``.
+    """Where a logged path ended: ``kind`` is ``vxlan``, ``carrier``, ``local`` or ``fault``.
 
-    ``receiver`` is the underlay device or the namespace, ``data`` the IPv4 packet as it was there,
-    ``prefix`` the bytes before it on the wire, ``peer`` the node it goes to (0 for local),
+    ``receiver`` is the underlay device, the namespace or the ``FaultStage``, ``data`` the IP packet
+    as it was there, ``prefix`` the bytes before it on the wire, ``peer`` the node it goes to,
     ``dev`` the device it came in by (local).
     """
 

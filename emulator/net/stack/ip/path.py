@@ -22,7 +22,7 @@ from podwire.emulator.net.addr import (
     pack_ip,
 )
 from podwire.emulator.net.stack import gso
-from podwire.emulator.net.stack.flow_cache.log import FlowOutput
+from podwire.emulator.net.stack.flow_cache.log import FlowLog, FlowOutput
 from podwire.emulator.net.stack.hooks import FORWARD, INPUT, OUTPUT, POSTROUTING, PREROUTING, Hook
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.ip.reassembly import Reassembler
@@ -250,10 +250,12 @@ class IpPath(ABC):
             ns.discard(packet, drop)
         return None
 
-    def _resume_delivery(self, dev: Device, original: Packet, data: bytes) -> None:
-        """Deliver a segment of ``original`` that has passed its impairments."""
-        packet = Packet(data, in_dev=original.in_dev)
-        packet.mark, packet.trace = original.mark, original.trace
+    def _resume_delivery(
+        self, dev: Device, original: Packet, data: bytes, gso_size: int, flow: FlowLog | None
+    ) -> None:
+        """Deliver a packet of ``original``'s flow that has passed its impairments."""
+        packet = Packet(data, in_dev=original.in_dev, gso_size=gso_size)
+        packet.mark, packet.trace, packet.flow = original.mark, original.trace, flow
         if packet.frag & FRAGMENT_MASK:
             complete = self._reassembler.add(packet)
             if complete is None:
@@ -411,10 +413,18 @@ class IpPath(ABC):
                 return faults.detain(detention, packet, resume, route.mtu or out.mtu)
         return self._transmit(out, packet, route)
 
-    def _resume(self, out: Device, original: Packet, route: Route, data: bytes) -> None:
-        """Transmit a segment of ``original`` that has passed its impairments."""
-        packet = Packet(data, in_dev=original.in_dev)
-        packet.mark, packet.trace = original.mark, original.trace
+    def _resume(
+        self,
+        out: Device,
+        original: Packet,
+        route: Route,
+        data: bytes,
+        gso_size: int,
+        flow: FlowLog | None,
+    ) -> None:
+        """Transmit a packet of ``original``'s flow that has passed its impairments."""
+        packet = Packet(data, in_dev=original.in_dev, gso_size=gso_size)
+        packet.mark, packet.trace, packet.flow = original.mark, original.trace, flow
         packet.frag_size = original.frag_size
         drop = self._transmit(out, packet, route) if out.up else None
         if drop is not None:

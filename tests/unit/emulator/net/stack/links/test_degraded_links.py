@@ -7,6 +7,8 @@ import random
 from typing import TYPE_CHECKING
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.faults import (
@@ -52,7 +54,7 @@ class Pods:
     def fail(self, *faults: LinkFault) -> None:
         hosts = {self.segment.node_ip(number): machine(f"node-{number}") for number in range(2)}
         for kernel in self.segment.kernels:
-            senders = RealSenders(lambda _: "", lambda *_: None)
+            senders = RealSenders(lambda _: "", lambda *_: None, kernel.flows.clear)
             kernel.pod_impairments = PodImpairments(kernel, faults, senders) if faults else None
             if faults:
                 kernel.pod_impairments.set_endpoints(PODS, hosts)
@@ -145,6 +147,84 @@ def test_a_packet_that_survives_does_not_end_the_loss(pods: Pods, address: str) 
         echoes.send(parse_ip(address), number, bytes(56))
         pods.segment.advance(0.001)
     assert 30 < pods.segment.kernels[1].root.drops[DropReason.LINK_BROKEN].packets < 90
+
+
+def download(pods: Pods, source: NetNs, address: str, data: bytes) -> None:
+    """Send data from b to a client, and check that all of it arrives."""
+    listener = pods.b.sockets.tcp_listen(0, 80, 1)
+    client = source.sockets.tcp_connect(Endpoint(parse_ip(address), 80))
+    server, received = None, bytearray()
+    while len(received) < len(data):
+        pods.segment.advance(0.005)
+        assert pods.segment.now < 120
+        if server is None and (server := listener.accept()) is not None:
+            server.send(data)
+        received += client.read()
+    assert received == data
+
+
+@pytest.mark.parametrize("address", [B, SERVICE])
+@pytest.mark.parametrize("names", [("a", "b"), ("a",), ("b",)])
+@pytest.mark.parametrize("fields", [{"delay_s": 0.01}, {"loss": 1}, {"rate": 10**8}], ids=str)
+def test_an_impaired_transfer_stays_in_the_flow_cache(
+    pods: Pods, address: str, names: tuple[str, ...], fields: dict[str, float]
+) -> None:
+    pods.fail(cut(*names, **{"loss": 0, **fields}))
+    download(pods, pods.a, address, random.Random(1).randbytes(2_000_000))
+    for kernel in pods.segment.kernels:
+        assert kernel.flows.misses < 25 < kernel.flows.hits
+    assert pods.a.link("eth0").rx_packets < 350  # of 1,400 segments
+
+
+def test_a_capture_shows_each_segment_of_an_impaired_transfer(pods: Pods) -> None:
+    sizes = list[int]()
+    pods.c.kernel.capture(pods.c, "eth0", lambda _, frame, __: sizes.append(len(frame)))
+    pods.fail(cut("c", "b", loss=0, delay_s=0.01))
+    download(pods, pods.c, B, bytes(141_000))
+    assert max(sizes) == 1464
+    assert sizes.count(1464) == 100
+
+
+DATAGRAM_FAULTS = st.builds(
+    lambda names, **fields: cut(*names, **fields),
+    st.sampled_from([("a", "b"), ("b", "a"), ("a",), ("b",), ("c", "b")]),
+    one_way=st.booleans(),
+    loss=st.sampled_from([0, 20]),
+    delay_s=st.sampled_from([0, 0.004]),
+    jitter_s=st.sampled_from([0, 0.003]),
+    rate=st.sampled_from([0, 10**6]),
+    duplicate=st.sampled_from([0, 20]),
+    port=st.sampled_from([0, 0, 7, 8]),
+    mtu=st.sampled_from([0, 0, 150]),
+)
+
+
+def exchange(faults: list[LinkFault], address: str, *, is_cached: bool) -> list[object]:
+    """Return what a client of two echo servers receives when, and the counters of both pods."""
+    pods, seen = Pods(), list[object]()
+    assert pods.reaches(pods.a, address)
+    for kernel in () if is_cached else pods.segment.kernels:
+        kernel.capture(kernel.root, "lo", lambda *_: None)
+    pods.fail(*faults)
+    servers = [pods.b.sockets.udp_bind(0, port) for port in (7, 8)]
+    client = pods.a.sockets.udp_bind(0, 5000)
+    for number in range(60):
+        client.send(bytes([number]) * (3 * number + 1), Endpoint(parse_ip(address), 7 + number % 2))
+        pods.segment.advance(0.002)
+        for server in servers:
+            while (request := server.receive()) is not None:
+                server.send(*request[:2])
+        while (reply := client.receive()) is not None:
+            seen.append((number, reply))
+    links = (pod.link("eth0") for pod in (pods.a, pods.b))
+    return [*seen, *((each.rx_bytes, each.tx_bytes, each.tx_dropped) for each in links)]
+
+
+@given(st.lists(DATAGRAM_FAULTS, max_size=2), st.sampled_from([B, SERVICE]))
+def test_the_flow_cache_changes_nothing_that_a_fault_does(
+    faults: list[LinkFault], address: str
+) -> None:
+    assert exchange(faults, address, is_cached=True) == exchange(faults, address, is_cached=False)
 
 
 def test_a_one_way_fault_drops_only_the_replies_through_a_service(pods: Pods) -> None:

@@ -40,8 +40,8 @@ def test_packets_of_a_batch_get_lost_one_by_one() -> None:
     numbers = b"".join(number.to_bytes(2, "big") for number in range(1000))
     arriving = links.carry(Egress(3, "vxlan", numbers, 2), 0.0)
     assert isinstance(arriving, list)
-    ((_, arrived),) = arriving
-    pieces = [arrived.payload[at : at + 2] for at in range(0, len(arrived.payload), 2)]
+    arrived = b"".join(batch.payload for _, batch in arriving)
+    pieces = [arrived[at : at + 2] for at in range(0, len(arrived), 2)]
     assert 650 < len(pieces) < 750
     assert pieces == sorted(pieces)
 
@@ -57,7 +57,7 @@ def test_the_copy_of_a_datagram_is_a_separate_datagram() -> None:
 
 
 def test_copies_do_not_make_a_batch_longer() -> None:
-    assert duplicated(Egress(3, "vxlan", b"aabbc", 2)) == [b"aaaabb", b"bbc", b"c"]
+    assert duplicated(Egress(3, "vxlan", b"aabbc", 2)) == [b"aa", b"aabb", b"bbc", b"c"]
 
 
 def test_a_queue_outlasts_the_replacement_of_the_impairments() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import parse_ip
@@ -20,8 +21,11 @@ class Nodes:
     """A pod's node, and the node whose NodePort the pod calls."""
 
     def __init__(self) -> None:
-        self.own = RealSenders(lambda ip: "entry" if ip == ENTRY else "", self._notify)
-        self.entry = RealSenders(lambda _: "", self._notify)
+        self.changed: list[str] = []
+        self.own, self.entry = (
+            RealSenders({ENTRY: "entry"}.get, self._notify, partial(self.changed.append, name))
+            for name in ("own", "entry")
+        )
         self._notices: list[tuple[Tuple, int, Callable[[], None]]] = []
 
     def _notify(self, node: str, key: Tuple, sender: int, done: Callable[[], None]) -> None:
@@ -38,11 +42,12 @@ def test_packets_wait_in_order_until_the_other_node_knows_their_sender() -> None
     nodes, sent = Nodes(), list[bytes]()
     for data in (b"1", b"2"):
         assert nodes.own.announce(KEY, POD)
-        nodes.own.hold(KEY, sent.append, data)
+        nodes.own.hold(KEY, partial(sent.append, data))
     assert (sent, nodes.entry.of(KEY)) == ([], NODE)
     nodes.deliver()
     assert (sent, nodes.entry.of(KEY)) == ([b"1", b"2"], POD)
     assert not nodes.own.announce(KEY, POD)
+    assert nodes.changed == ["own", "entry"]
 
 
 def test_a_connection_that_reuses_a_tuple_is_not_taken_for_the_pod() -> None:
