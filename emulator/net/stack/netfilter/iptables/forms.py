@@ -28,7 +28,8 @@ MAX_FORMS: Final = 128
 # An option with a value that decides nothing about the words after it.  Names of targets have no
 # hyphen: a name with one after -j is that of a chain.
 _VALUES: Final = re.compile(
-    r"(-(?:-(?:comment|probability|to-destination|dports?|match-set)|[sd]|j(?= \w+-)) )"
+    r"(-(?:-(?:comment|probability|to-destination|dports?|destination-ports|match-set)"
+    r"|[sd]|(?:j|-jump)(?= \w+-)) )"
     r"""("[^"\\]*"|[^\s"]+)(?!\S)"""
 )
 _COUNTERS: Final = re.compile(r"(?:^|\s)(?:-c|--set-counters)\b")

@@ -43,6 +43,7 @@ PARTS = st.one_of(
     st.builds("-p tcp -m tcp {}--dport {}".format, st.sampled_from(["", "! "]), PORT),
     st.builds("-p udp --dport {}".format, PORT),
     st.builds("-p udp -m multiport --dports {}".format, st.sampled_from(["80", "80,443", "x,"])),
+    st.builds("-p tcp -m multiport --destination-ports {}".format, PORT),
     st.builds("-m set --match-set {} src".format, st.sampled_from(["one", "two", "none"])),
     st.builds(
         "-m statistic --mode random --probability {}".format,
@@ -51,6 +52,7 @@ PARTS = st.one_of(
 )
 TARGETS = st.one_of(
     st.builds("-j {}".format, JUMP),
+    st.builds("--jump {}".format, JUMP),
     st.builds(
         "-j DNAT --to-destination {}".format,
         st.sampled_from(["10.0.0.1", "10.0.0.2:80", "10.0.0.1-10.0.0.9:80-90", "y:80"]),
