@@ -6,6 +6,7 @@ import functools
 from typing import TYPE_CHECKING
 
 from podwire.agents.calico.kubecontrollers.core.cluster_policies import global_policy
+from podwire.agents.calico.kubecontrollers.core.mirroring import Source
 from podwire.agents.calico.kubecontrollers.warning_events import MAX_MESSAGE, REASON
 from podwire.agents.calico.resources.kinds import name_of
 from podwire.emulator.kube.client.meta import object_reference
@@ -22,11 +23,11 @@ if TYPE_CHECKING:
 
 
 class ClusterPolicies:
-    """``converted`` has the GlobalNetworkPolicy of each policy, by kind and name."""
+    """``converted`` has the GlobalNetworkPolicy of each policy."""
 
     def __init__(self, informers: SharedInformers, recorder: EventRecorder) -> None:
-        self.converted: dict[tuple[str, str], Object] = {}
-        self.on_change: Callable[[], None] = lambda: None
+        self.converted: dict[Source, Object] = {}
+        self.on_change: Callable[[Source], None] = lambda source: None
         self._recorder = recorder
         for each in RESOURCES:
             informers.informer(each).add_handler(functools.partial(self._changed, each))
@@ -34,12 +35,13 @@ class ClusterPolicies:
     def _changed(self, kind: Resource, event: str, old: Object | None, new: Object | None) -> None:
         if old and new and old.get("spec") == new.get("spec"):
             return
-        self.converted.pop((kind.kind, name_of(new or old or {})), None)
+        source = Source(kind.kind, "", name_of(new or old or {}))
+        self.converted.pop(source, None)
         if new is not None:
             # Releases before 0.3.0 stored these objects without validating them.
             invalid = [f"this policy has no effect: {each}" for each in errors(new)]
             if not invalid:
-                self.converted[kind.kind, name_of(new)] = global_policy(new)
+                self.converted[source] = global_policy(new)
             if message := "; ".join(invalid or unenforced(new))[:MAX_MESSAGE]:
                 self._recorder.event_about(object_reference(new, kind), "Warning", REASON, message)
-        self.on_change()
+        self.on_change(source)

@@ -3,18 +3,25 @@
 Upstream has a controller for each kind.  Here one task compares all objects on both sides and
 writes what differs, each by compare-and-swap, so it does no harm if two of them run.
 
-A change of a pod or Node compares only that object; a change of a namespace, service account or
-policy compares all objects.
+A change on either side compares only the object that it concerns.  All are compared at the start,
+after an error, and periodically.
 """
 
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.kubecontrollers.core.changes import Changes
-from podwire.agents.calico.kubecontrollers.core.mirroring import PREFIXES, Cluster, Writes, plan
+from podwire.agents.calico.kubecontrollers.core.mirroring import (
+    PREFIXES,
+    Cluster,
+    Source,
+    Writes,
+    plan,
+)
 from podwire.agents.calico.resources.annotations import requested_bgp
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
@@ -75,39 +82,33 @@ class PolicyController:
         self._changes = Changes()
         self._rejected: set[str] = set()
         self._mirror = Mirror(datastore, PREFIXES, self._keys_changed, log)
-        self._namespaces = informers.informer(NAMESPACES)
-        self._accounts = informers.informer(SERVICEACCOUNTS)
-        self._policies = informers.informer(NETWORKPOLICIES)
-        self._pods = informers.informer(PODS)
-        for informer in (self._namespaces, self._accounts, self._policies):
-            informer.add_handler(self._object_changed)
+        # In the order of the fields of ``Cluster``.
+        kinds = (NAMESPACES, SERVICEACCOUNTS, NETWORKPOLICIES, PODS, NODES)
+        self._listers = {each.kind: informers.informer(each).lister for each in kinds}
+        for each in kinds:
+            informers.informer(each).add_handler(functools.partial(self._object_changed, each.kind))
         self._converted = cluster_policies.converted if cluster_policies else {}
         if cluster_policies:
-            cluster_policies.on_change = self._object_changed
-        self._nodes = informers.informer(NODES)
-        self._nodes.add_handler(self._node_changed)
-        self._pods.add_handler(self._owner_changed)
+            cluster_policies.on_change = self._source_changed
 
-    def _object_changed(self, *change: object) -> None:
-        self._changes.needs_full_sync = True
-        self._dirty.set()
-
-    def _owner_changed(self, event: str, old: object, new: dict[str, Any] | None) -> None:
-        if new is not None:
-            self._changes.note_owner((namespace_of(new), name_of(new)))
-            self._dirty.set()
-
-    def _node_changed(
-        self, event: str, old: dict[str, Any] | None, new: dict[str, Any] | None
+    def _object_changed(
+        self, kind: str, event: str, old: dict[str, Any] | None, new: dict[str, Any] | None
     ) -> None:
         # Only labels and BGP annotations matter; a node's status changes all the time.
         if (
-            old is None
-            or new is None
-            or labels_of(old) != labels_of(new)
-            or requested_bgp(old) != requested_bgp(new)
+            kind == NODES.kind
+            and old is not None
+            and new is not None
+            and labels_of(old) == labels_of(new)
+            and requested_bgp(old) == requested_bgp(new)
         ):
-            self._owner_changed(event, old, new)
+            return
+        changed = new or old or {}
+        self._source_changed(Source(kind, namespace_of(changed), name_of(changed)))
+
+    def _source_changed(self, source: Source) -> None:
+        self._changes.note_source(source)
+        self._dirty.set()
 
     def _keys_changed(self, keys: tuple[str, ...]) -> None:
         self._changes.note_keys(self._mirror.items, keys)
@@ -136,23 +137,18 @@ class PolicyController:
             await asyncio.sleep(BATCH_S)
 
     def _plan(self) -> Writes:
-        owners, keys = self._changes.take()
+        sources, keys = self._changes.take()
         items = self._mirror.items
-        if not self._changes.needs_full_sync:
-            pods = (self._pods.lister.get(*owner) for owner in owners if owner[0])
-            nodes = (self._nodes.lister.get(*owner) for owner in owners if not owner[0])
-            some = Cluster(pods=tuple(filter(None, pods)), nodes=tuple(filter(None, nodes)))
-            return plan(some, {key: items[key] for key in keys})
-        self._changes.needs_full_sync = False
-        cluster = Cluster(
-            tuple(self._namespaces.lister.list()),
-            tuple(self._accounts.lister.list()),
-            tuple(self._policies.lister.list()),
-            tuple(self._pods.lister.list()),
-            tuple(self._nodes.lister.list()),
-            tuple(self._converted.values()),
-        )
-        return plan(cluster, items)
+        if self._changes.needs_full_sync:
+            self._changes.needs_full_sync = False
+            everything = [tuple(lister.list()) for lister in self._listers.values()]
+            return plan(Cluster._make((*everything, tuple(self._converted.values()))), items)
+        changed = []
+        for kind, lister in self._listers.items():
+            found = (lister.get(each.namespace, each.name) for each in sources if each.kind == kind)
+            changed.append(tuple(filter(None, found)))
+        converted = tuple(filter(None, map(self._converted.get, sources)))
+        return plan(Cluster._make((*changed, converted)), {key: items[key] for key in keys})
 
     async def _sync(self) -> bool:
         """Write what differs; returns False if a write should be retried."""
@@ -167,7 +163,7 @@ class PolicyController:
         return settled
 
     async def _create(self, resources: Sequence[Resource]) -> bool:
-        """Create resources together, since felix computes all policies after each transaction."""
+        """Create resources together, since felix updates the kernel after each transaction."""
         if len(resources) == 1:
             return await self._try(self._client.create, resources[0])
         try:

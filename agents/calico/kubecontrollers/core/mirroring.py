@@ -39,7 +39,14 @@ PREFIXES = tuple(
     resource_prefix(kind)
     for kind in ("Profile", "NetworkPolicy", "GlobalNetworkPolicy", "WorkloadEndpoint", "Node")
 )
-_PROFILES = (NAMESPACE_PREFIX, ACCOUNT_PREFIX)
+
+
+class Source(NamedTuple):
+    """Identifies an object of Kubernetes that resources in the datastore depend on."""
+
+    kind: str
+    namespace: str
+    name: str
 
 
 class Cluster(NamedTuple):
@@ -86,22 +93,29 @@ def plan(cluster: Cluster, items: Mapping[str, KVPair]) -> Writes:
         elif not _is_current(present.value, resource):
             update.append(_replacement(present, resource))
     delete = [
-        _named(kvp) for key, kvp in sorted(items.items()) if key not in desired and _is_ours(key)
+        _named(kvp) for key, kvp in sorted(items.items()) if key not in desired and source_of(key)
     ]
     update += _endpoints_to_relabel(cluster.pods, items)
     update += _nodes_to_relabel(cluster.nodes, items)
     return Writes(tuple(create), tuple(update), tuple(delete))
 
 
-def _is_ours(key: str) -> bool:
+def source_of(key: str) -> Source | None:
+    """Return the object that a profile or policy is a copy of; None if a user has created it."""
     identity = parse_key(key)
     if identity is None:
-        return False
-    if identity.kind == "Profile":
-        return identity.name.startswith(_PROFILES)
-    if identity.kind == "GlobalNetworkPolicy":
-        return origin_of(identity.name) is not None
-    return identity.kind == "NetworkPolicy" and identity.name.startswith(POLICY_PREFIX)
+        return None
+    kind, name = identity.kind, identity.name
+    if kind == "Profile" and name.startswith(NAMESPACE_PREFIX):
+        return Source("Namespace", "", name.removeprefix(NAMESPACE_PREFIX))
+    if kind == "Profile" and name.startswith(ACCOUNT_PREFIX):
+        namespace, _, account = name.removeprefix(ACCOUNT_PREFIX).partition(".")
+        return Source("ServiceAccount", namespace, account)
+    if kind == "NetworkPolicy" and name.startswith(POLICY_PREFIX):
+        return Source(kind, identity.namespace, name.removeprefix(POLICY_PREFIX))
+    if kind == "GlobalNetworkPolicy" and (origin := origin_of(name)):
+        return Source(origin[0], "", origin[1])
+    return None
 
 
 def _is_current(stored: object, resource: Resource) -> bool:

@@ -15,7 +15,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import (
     namespace_profile,
     network_policy,
 )
-from podwire.agents.calico.kubecontrollers.core.mirroring import Cluster, plan
+from podwire.agents.calico.kubecontrollers.core.mirroring import Cluster, Source, plan, source_of
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
 from podwire.agents.calico.resource_client import ResourceClient
 from podwire.agents.calico.resources.kinds import (
@@ -203,6 +203,17 @@ def test_only_what_differs_is_written_and_only_what_is_ours_removed() -> None:
     ]  # fmt: skip
 
 
+def test_the_key_of_a_copy_names_its_source() -> None:
+    account = {"metadata": {"name": "a.b", "namespace": "shop"}}
+    for resource, source in (
+        (namespace_profile({"metadata": {"name": "shop"}}), Source("Namespace", "", "shop")),
+        (account_profile(account), Source("ServiceAccount", "shop", "a.b")),
+        (network_policy(policy({}, "a.b")), Source("NetworkPolicy", "shop", "a.b")),
+        (new_resource("Profile", "mine", {}), None),
+    ):
+        assert source_of(key_of_resource(resource)) == source
+
+
 def test_a_pods_new_label_reaches_its_endpoint_with_its_version() -> None:
     (write,) = plan(Cluster(pods=(POD,)), stored(endpoint({"app": "other"}))).update
     assert write["metadata"]["labels"]["app"] == "a"
@@ -313,13 +324,13 @@ def test_an_invalid_policy_is_rejected_with_the_kubernetes_message(
 
 
 @pytest.mark.parametrize("pods", [5, 50])
-async def test_a_pod_change_examines_only_that_pod(
+async def test_a_change_examines_only_that_object(
     pods: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looked_at: list[int] = []
 
     def counting(cluster: Cluster, items: dict[str, Any]) -> Any:
-        looked_at.append(len(cluster.pods) + len(items))
+        looked_at.append(len(cluster.pods) + len(cluster.policies) + len(items))
         return plan(cluster, items)
 
     def put_endpoint(name: str) -> str:
@@ -354,6 +365,11 @@ async def test_a_pod_change_examines_only_that_pod(
             await until(lambda: b'"x":"y"' in store.raw(keys[0]), "the label is mirrored")
             # The pod and its endpoint, and perhaps the two that were written before.
             assert 2 <= max(looked_at) <= 4
+
+            await client.create(NETWORKPOLICIES, policy({"podSelector": {}}))
+            key = resource_key("NetworkPolicy", "knp.default.web", "shop")
+            await until(lambda: key in store.keys(""), "the policy is mirrored")
+            assert max(looked_at) <= 4
         finally:
             for task in tasks:
                 task.cancel()
