@@ -122,7 +122,7 @@ class ArpLayer(Resolver):
         ns = self._ns
         return (
             message.op == REQUEST
-            and message.sender_ip != message.target_ip
+            and dev.kind != "underlay"  # there, an announcement may take over a peer's address
             and not (self.listeners or self._answered or ns.sysctl.has_arp_settings)
             and not ns.neigh.has(dev, message.sender_ip)
             and not ns.is_local(message.target_ip)

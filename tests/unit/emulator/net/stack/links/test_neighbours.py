@@ -181,3 +181,21 @@ def test_arp_fails_across_a_link_fault(direction: str) -> None:
     assert nic.ns.drops[DropReason.LINK_BROKEN].packets >= 3
     nic.impairments = None
     assert net.ping(root, address).icmp_type == 0
+
+
+def test_a_bridge_delivers_an_announcement_only_to_the_pods_that_know_the_address() -> None:
+    net = Segment(1)
+    sender, acquainted, stranger = (net.pod(0, host) for host in (2, 3, 4))
+    ip, nic = net.subnet(0).host(2), sender.device("eth0")
+    acquainted.neigh.update(
+        acquainted.device("eth0"), ip, b"\x02\0\0\0\0\x99", create=True, override=True
+    )
+    received = stranger.device("eth0").rx.packets
+    announcement = Arp(REQUEST, nic.mac, ip, nic.mac, ip)
+    frame = Skb(BROADCAST_MAC, nic.mac, ETHERTYPE_ARP, announcement.emit())
+    assert stranger.arp.ignores(stranger.device("eth0"), frame)
+
+    sender.arp.send(nic, BROADCAST_MAC, announcement)
+    net.settle()
+    assert {n.ip: n.mac for n in acquainted.neighs()}[ip] == nic.mac
+    assert stranger.device("eth0").rx.packets == received + 1
