@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.networkpolicy.core.policies import Pod, Rules, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.memo import Memo
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.hostports import container_ports
@@ -51,6 +52,7 @@ class PolicyKeeper:
     ) -> None:
         """``linux`` is the node's root namespace, ``versions`` are the IP versions of pods."""
         self._tables = [PolicyTable(linux, layout.of(version)) for version in versions]
+        self._memos = {version: Memo() for version in versions}
         self._layout = layout
         self._node_name = node_name
         self._env = env
@@ -198,7 +200,7 @@ class PolicyKeeper:
         for obj in objects.values():
             if (pod := self._pod(obj, layout.version)) is not None:
                 pods.append(pod)
-        return compile_policies(layout, policies, pods, namespaces)
+        return compile_policies(layout, policies, pods, namespaces, self._memos[layout.version])
 
     def _pod(self, obj: Mapping[str, Any], version: int) -> Pod | None:
         """Convert a Pod object; return None unless it has a pod address of this IP version."""

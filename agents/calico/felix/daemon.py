@@ -8,9 +8,9 @@ Only a changed resource is parsed again, and it is ignored if felix's view of it
 pod of another node costs one check per IP set, whatever the numbers of pods and nodes are
 (``core/elsewhere.py``).  A node change recomputes that node and its blocks, a block change that
 block (``core/other_nodes.py``).  Any other change scans this node's pods and all policies, nodes
-and blocks; the pause after it grows with the scan's duration and the number of nodes.  A policy
-change interrupts the pause: pods start within milliseconds, and a policy must apply to pods created
-after it.
+and blocks, and recomputes the chains and sets whose inputs differ; the pause after it grows with
+the scan's duration and the number of nodes.  A policy change interrupts the pause: pods start
+within milliseconds, and a policy must apply to pods created after it.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Host, NodeInfo, State
 from podwire.agents.calico.felix.core.other_nodes import OtherNodes
-from podwire.agents.calico.felix.core.policy_chains import PolicyCompiler
 from podwire.agents.calico.felix.core.state_reader import PREFIXES, StateReader
 from podwire.agents.calico.ipam.core.model import block_prefix
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.memo import Memo
 from podwire.emulator.base.values import value_class
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.stack.ip.family import FAMILIES
@@ -109,7 +109,7 @@ class _Felix:
         self._dataplane = Dataplane(
             ns, vxlan_source_ports=config.vxlan_source_ports, version=config.version
         )
-        self._compiler = PolicyCompiler()
+        self._memo = Memo()
         self._others = OtherNodes()
         self._reader = StateReader(
             config.node_name, self._dataplane.elsewhere, self._others, config.version
@@ -226,7 +226,7 @@ class _Felix:
         self._is_ahead = False
         known = self._dataplane.rejected
         complete = self._dataplane.apply(
-            compute(state, self._compiler), insert=state.settings.insert, resync=resync
+            compute(state, self._memo), insert=state.settings.insert, resync=resync
         )
         for text in self._dataplane.rejected:
             if text not in known:

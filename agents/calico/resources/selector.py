@@ -13,13 +13,14 @@ import base64
 import functools
 import hashlib
 import re
+from dataclasses import field
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.values import value_class
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
 
 class SelectorError(UsageError):
@@ -163,6 +164,11 @@ class Selector:
     """A parsed selector."""
 
     root: Node
+    # Labels that every selected object has, for indexes.
+    required_labels: tuple[tuple[str, str], ...] = field(init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "required_labels", tuple(_required_labels(self.root)))
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """True if an object with these labels is selected."""
@@ -176,6 +182,13 @@ class Selector:
         """``s:`` and the base64url SHA-224 of the canonical text, as felix names IP sets."""
         digest = hashlib.sha224(str(self.root).encode()).digest()
         return "s:" + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
+
+
+def _required_labels(node: Node) -> Iterator[tuple[str, str]]:
+    if isinstance(node, Comparison) and node.op == "==":
+        yield node.label, node.value
+    for operand in node.operands if isinstance(node, And) else ():
+        yield from _required_labels(operand)
 
 
 @functools.lru_cache(maxsize=1024)

@@ -21,9 +21,11 @@ from __future__ import annotations
 
 import hashlib
 import json
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.networkpolicy.core.model import Block, Policy
+from podwire.emulator.base.memo import Memo
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -157,20 +159,26 @@ class _Match(NamedTuple):
         return self.words.format(side="dst", option="-d")
 
 
-class _Compiler:
-    """Collects the IP sets and the lines of rules for one node, policy by policy."""
+@dataclass(eq=False)
+class _Cluster:
+    """Everything that the rules of a policy depend on, apart from the policy itself."""
 
-    def __init__(
-        self, layout: Layout, pods: Sequence[Pod], namespaces: Mapping[str, Mapping[str, str]]
-    ) -> None:
-        self._layout = layout
-        self._pods = pods
-        self._namespaces = namespaces
-        self.sets = {
-            layout.isolated("ingress"): IpSet("hash:ip", frozenset()),
-            layout.isolated("egress"): IpSet("hash:ip", frozenset()),
-        }
+    layout: Layout
+    pods: Sequence[Pod]
+    namespaces: Mapping[str, Mapping[str, str]]
+
+
+class _Compiler:
+    """Collects the IP sets and the lines of rules that one policy needs on a node."""
+
+    def __init__(self, cluster: _Cluster) -> None:
+        self._layout = cluster.layout
+        self._pods = cluster.pods
+        self._namespaces = cluster.namespaces
+        self.sets: dict[str, IpSet] = {}
         self.lines: list[str] = []
+        # The addresses of the local pods that it selects, for each of its directions.
+        self.isolated: dict[str, list[str]] = {}
 
     def add(self, policy: Policy) -> None:
         """Add the rules of one policy."""
@@ -182,18 +190,13 @@ class _Compiler:
             return
         own = self._pod_match(selected, policy.namespace, policy.pods, scope="local")
         for direction in policy.directions:
-            self._isolate(direction, selected)
+            self.isolated[direction] = [pod.ip for pod in selected]
             for rule in policy.rules(direction):
                 for peer in self._peer_matches(rule.peers, policy.namespace):
                     if direction == "ingress":
                         self._accept(direction, source=peer, destination=own, ports=rule.ports)
                     else:
                         self._accept(direction, source=own, destination=peer, ports=rule.ports)
-
-    def _isolate(self, direction: str, pods: Iterable[Pod]) -> None:
-        name = self._layout.isolated(direction)
-        isolated = self.sets[name]
-        self.sets[name] = isolated._replace(members=isolated.members | {pod.ip for pod in pods})
 
     def _accept(
         self, direction: str, source: _Match, destination: _Match, ports: Sequence[Port]
@@ -208,9 +211,7 @@ class _Compiler:
         addresses = source.as_source(), destination.as_destination()
         for protocol_words, port_words in self._port_matches(destination, ports):
             words = (protocol_words, *addresses, port_words, comment, f"-j {target}")
-            line = f"-A {chain} {' '.join(filter(None, words))}"
-            if line not in self.lines:
-                self.lines.append(line)
+            self.lines.append(f"-A {chain} {' '.join(filter(None, words))}\n")
 
     def _port_matches(
         self, destination: _Match, ports: Sequence[Port]
@@ -295,18 +296,41 @@ def _selector_text(selector: Mapping[str, Any]) -> str:
     return ",".join(terms).replace('"', "")
 
 
+def _compile(policy: Policy, cluster: _Cluster) -> _Compiler:
+    compiler = _Compiler(cluster)
+    compiler.add(policy)
+    return compiler
+
+
 def compile_policies(
     layout: Layout,
     policies: Iterable[Mapping[str, Any]],
     pods: Sequence[Pod],
     namespaces: Mapping[str, Mapping[str, str]],
+    memo: Memo | None = None,
 ) -> Rules:
     """Return the rules of a node; ``namespaces`` are their labels by name.
 
-    ``pods`` have addresses of the layout's IP version.
+    ``pods`` have addresses of the layout's IP version.  With the ``memo`` of the previous call, a
+    policy is compiled again only if it, a pod or a namespace has changed.
     """
-    compiler = _Compiler(layout, pods, namespaces)
-    for policy in sorted(map(Policy, policies), key=lambda policy: (policy.namespace, policy.name)):
-        compiler.add(policy)
-    lines = "".join(f"{line}\n" for line in compiler.lines)
-    return Rules(compiler.sets, f"{_fixed_chains(layout)}{lines}COMMIT\n")
+    memo = memo or Memo()
+    memo.start_run()
+    # An unchanged cluster stays the same object, so the pods are compared once, not per policy.
+    cluster = memo.call("", _Cluster, layout, pods, namespaces)
+    by_name = {(obj["metadata"]["namespace"], obj["metadata"]["name"]): obj for obj in policies}
+    sets: dict[str, IpSet] = {}
+    lines: list[str] = []
+    isolated: dict[str, list[str]] = {"ingress": [], "egress": []}
+    for name in sorted(by_name):
+        compiled = memo.call(name, _compile, memo.call(name, Policy, by_name[name]), cluster)
+        sets |= compiled.sets
+        lines += compiled.lines
+        for direction, addresses in compiled.isolated.items():
+            isolated[direction] += addresses
+    isolated_sets = {
+        layout.isolated(direction): IpSet("hash:ip", frozenset(addresses))
+        for direction, addresses in isolated.items()
+    }
+    distinct_lines = "".join(dict.fromkeys(lines))
+    return Rules(isolated_sets | sets, f"{_fixed_chains(layout)}{distinct_lines}COMMIT\n")

@@ -10,9 +10,9 @@ from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.sets.sets import MAX_MAXELEM
 
 if TYPE_CHECKING:
-    from collections.abc import Container
+    from collections.abc import Container, Mapping
 
-    from podwire.agents.networkpolicy.core.policies import Layout, Rules
+    from podwire.agents.networkpolicy.core.policies import IpSet, Layout, Rules
     from podwire.emulator.net.stack.netns import NetNs
 
 
@@ -30,8 +30,8 @@ class PolicyTable:
         self._has_written = True
         if rules != self._applied:
             # If writing fails, the state of the kernel is unknown.
-            self._applied = None
-            self._program(rules)
+            applied, self._applied = self._applied, None
+            self._program(rules, applied.sets if applied else {})
             self._applied = rules
         self._put_in_front()
 
@@ -66,14 +66,17 @@ class PolicyTable:
         """Make the next ``apply`` write all rules and sets, which others may have changed."""
         self._applied = None
 
-    def _program(self, rules: Rules) -> None:
+    def _program(self, rules: Rules, written: Mapping[str, IpSet]) -> None:
         """Create the sets, then write the rules, and then remove the sets that no rule uses."""
         netfilter = self._netfilter
         for name, wanted in rules.sets.items():
-            if netfilter.sets.find(name) is None:
+            found = netfilter.sets.find(name)
+            if found is None:
                 netfilter.sets.create(
                     name, wanted.kind, maxelem=MAX_MAXELEM, version=netfilter.version
                 )
+            elif written.get(name) == wanted and found.members == found.declared:
+                continue  # neither the policies nor another program have changed it
             netfilter.sets.replace(name, tuple(sorted(wanted.members)))
         netfilter.restore(rules.text)
         self._destroy_sets(keep=rules.sets)

@@ -17,6 +17,7 @@ from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.felix.core.tables import restore_text
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.validation.resource import prepare
+from podwire.emulator.base.memo import Memo
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.netfilter.rules import Table
 from tests.support.networks.calico_policy_world import PODS, PolicyNode, address_of, in_family
@@ -183,7 +184,7 @@ def test_a_real_kernel_accepts_prints_and_enforces_felix_rules_as_ours_does(vers
             for name, each in desired.sets.items()
         ),
         "rules": [
-            restore_text(Table(name), name, rules, insert=True)
+            restore_text(Table(name), name, rules, Memo(), insert=True)
             for name, rules in desired.tables.items()
         ],
     }

@@ -20,6 +20,7 @@ from podwire.agents.calico.felix.core.names import SET_PREFIXES, set_name
 from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL, WORKLOAD_SYSCTLS
 from podwire.agents.calico.felix.core.tables import sync_tables
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.memo import Memo
 from podwire.emulator.net.addr import format_ip, format_mac, is_link_local
 from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.netfilter.sets.members import format_member
@@ -74,6 +75,7 @@ class Dataplane:
         # The members of those that select, as the kernel prints them, but for those elsewhere.
         self._own_members: dict[str, set[str]] = {}
         self._tables: tuple[dict[str, TableRules], bool] | None = None
+        self._compared = Memo()
 
     def apply(self, desired: Desired, *, insert: bool = True, resync: bool = True) -> bool:
         """Apply the desired state; returns False if a device does not exist yet: try again soon.
@@ -90,7 +92,7 @@ class Dataplane:
         tables = (desired.tables, insert)
         if tables != self._tables:
             self._tables = None
-            sync_tables(netfilter, desired.tables, insert=insert)
+            sync_tables(netfilter, desired.tables, self._compared, insert=insert)
             self._tables = tables
         netfilter.notes = dict(desired.notes)
         self._drop_sets(desired.sets)
@@ -169,17 +171,15 @@ class Dataplane:
                     None,
                     sets.create(name, each.kind, maxelem=MAX_SET, version=self.version),
                 )
-            if each.selection is not None:
+            if each.selection is not None and known == each:
+                self._own_members[name] = had[name]
+            elif each.selection is not None:
                 # A NetworkSet may spell an endpoint's address in another way.
-                own = self._own_members[name] = (
-                    had[name]
-                    if known == each
-                    else {
-                        format_member(found.dimensions, member)
-                        for text in each.members
-                        for member in found.parse(text)
-                    }
-                )
+                own = self._own_members[name] = {
+                    format_member(found.dimensions, member)
+                    for text in each.members
+                    for member in found.parse(text)
+                }
                 if known is not None:
                     self._sync_members(name, own ^ had[name])
                     continue

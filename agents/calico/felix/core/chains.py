@@ -7,14 +7,19 @@ drops.  Source: felix/rules/{static,endpoints,dispatch,nat}.go of Calico 3.20 to
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.felix.core import names
-from podwire.agents.calico.felix.core.label_index import LabelIndex
 from podwire.agents.calico.felix.core.model import (
     INTERFACE_PREFIX,
     IPIP_DEVICE,
     VXLAN_DEVICES,
+)
+from podwire.agents.calico.felix.core.policy_chains import (
+    NotedChains,
+    applied_policies,
+    policy_chains,
 )
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets, render_rules
 from podwire.agents.calico.felix.core.rules import (
@@ -41,13 +46,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.calico.felix.core.model import Endpoint, Policy, Profile, State
-    from podwire.agents.calico.felix.core.policy_chains import PolicyCompiler
-
-    _Applied = dict[str, tuple[list[Policy], list[Policy]]]
+    from podwire.agents.calico.resources.tiers import Tier
+    from podwire.emulator.base.memo import Memo
 
 WORKLOADS = f"{INTERFACE_PREFIX}+"
 _ACCEPTED = Rule(mark_set(ACCEPT_MARK), ACCEPT)
 _HOST_POLICY = "Host endpoint policy accepted packet."
+RAW_NOTES = {f"raw {names.PREROUTING}": ChainNote("a workload may send only from its own address")}
 _UNKNOWN = Rule("", DROP, "Unknown interface")
 # The ICMPv6 types of multicast listener and neighbour discovery that a workload may send.
 _DISCOVERY = (130, 131, 132, 133, 135, 136)
@@ -182,10 +187,15 @@ def _workload_to_host(state: State) -> Chain:
     )
 
 
-def filter_table(state: State, sets: RequiredSets, compiler: PolicyCompiler) -> TableRules:
-    """The filter table: chains of policies, profiles and workloads, and the dispatch to them."""
-    locals_ = state.local_endpoints()
-    applied = _applied_policies(state)
+def filter_table(
+    state: State, sets: RequiredSets, memo: Memo
+) -> tuple[TableRules, dict[str, ChainNote]]:
+    """The filter table: chains of policies, profiles and workloads, and the dispatch to them.
+
+    The notes name the policy, profile or workload of each chain, for traces.
+    """
+    locals_, settings = state.local_endpoints(), state.settings
+    used, by_device = applied_policies(state, memo)
     profile_names = dict.fromkeys(name for each in locals_ for name in each.profiles)
     by_name = {profile.name: profile for profile in state.profiles}
     chains = [_forward(), _input(state), _workload_to_host(state), _output(state)]
@@ -196,13 +206,28 @@ def filter_table(state: State, sets: RequiredSets, compiler: PolicyCompiler) -> 
             names.CIDR_BLOCK,
         )
     ]
-    chains += compiler.chains(_used_policies(state, applied), sets, state.settings.log_prefix)
+    noted = NotedChains(chains, {})
+    for policy in used:
+        both, its_sets = memo.call(
+            policy.name, policy_chains, policy, settings.log_prefix, state.version
+        )
+        noted.extend(both)
+        sets.selectors |= its_sets.selectors
+        sets.ports |= its_sets.ports
     for name in profile_names:
-        chains += _profile_chains(name, by_name.get(name), sets, state.settings.log_prefix)
+        noted.extend(_profile_chains(name, by_name.get(name), sets, settings.log_prefix))
     for endpoint in locals_:
-        ingress, egress = applied[endpoint.interface]
-        chains.append(_endpoint_chain(state, endpoint, ingress, inbound=True))
-        chains.append(_endpoint_chain(state, endpoint, egress, inbound=False))
+        device = endpoint.interface
+        noted.extend(
+            memo.call(
+                device,
+                _endpoint_chains,
+                endpoint,
+                by_device[device],
+                state.tiers,
+                settings.vxlan_port,
+            )
+        )
     interfaces = [each.interface for each in locals_]
     chains += dispatch(
         names.FROM_WORKLOAD, interfaces, lambda dev: f"--in-interface {dev}", names.FROM_ENDPOINT
@@ -210,7 +235,7 @@ def filter_table(state: State, sets: RequiredSets, compiler: PolicyCompiler) -> 
     chains += dispatch(
         names.TO_WORKLOAD, interfaces, lambda dev: f"--out-interface {dev}", names.TO_ENDPOINT
     )
-    return TableRules(
+    table = TableRules(
         tuple(chains),
         (
             _hook("INPUT", names.INPUT),
@@ -228,39 +253,46 @@ def filter_table(state: State, sets: RequiredSets, compiler: PolicyCompiler) -> 
             ),
         ),
     )
-
-
-def _applied_policies(state: State) -> _Applied:
-    """The ingress and the egress policies of each local device, in their order."""
-    index = LabelIndex(endpoints := state.local_endpoints())
-    applied: _Applied = {each.interface: ([], []) for each in endpoints}
-    for policy in state.policies:
-        for endpoint in index.matching(policy.selector):
-            for own, kind in zip(applied[endpoint.interface], ("Ingress", "Egress"), strict=True):
-                own += [policy] if kind in policy.types else []
-    return applied
-
-
-def _used_policies(state: State, applied: _Applied) -> list[Policy]:
-    """The policies that apply to a local device; only these have chains."""
-    selecting = {policy.name for each in applied.values() for both in each for policy in both}
-    return [policy for policy in state.policies if policy.name in selecting]
+    return table, noted.notes
 
 
 def _profile_chains(
     name: str, profile: Profile | None, sets: RequiredSets, log_prefix: str
-) -> list[Chain]:
+) -> NotedChains:
     """The chains of a profile; they are empty, and so allow nothing, if it does not exist."""
-    ingress = profile.ingress if profile is not None else ()
-    egress = profile.egress if profile is not None else ()
-    return [
-        Chain(names.limited(names.PROFILE_IN, name), render_rules(ingress, sets, log_prefix)),
-        Chain(names.limited(names.PROFILE_OUT, name), render_rules(egress, sets, log_prefix)),
-    ]
+    both = NotedChains([], {})
+    for prefix, word, rules in (
+        (names.PROFILE_IN, "ingress", profile.ingress if profile is not None else ()),
+        (names.PROFILE_OUT, "egress", profile.egress if profile is not None else ()),
+    ):
+        chain = Chain(names.limited(prefix, name), render_rules(rules, sets, log_prefix))
+        both.add(chain, ChainNote(f"profile {name}, {word}"))
+    return both
+
+
+def _endpoint_chains(
+    endpoint: Endpoint, selecting: Sequence[Policy], tiers: Sequence[Tier], vxlan_port: int
+) -> NotedChains:
+    """The chains of a workload, which consult the policies that select it."""
+    both = NotedChains([], {})
+    for kind in ("Ingress", "Egress"):
+        policies = [policy for policy in selecting if kind in policy.types]
+        consulted = tuple(policy.name for policy in policies)
+        text = f"workload {endpoint.namespace}/{endpoint.workload}, {kind.lower()}"
+        if consulted:
+            text += f"; policies {', '.join(consulted)}"
+        chain = _endpoint_chain(endpoint, policies, tiers, vxlan_port, inbound=kind == "Ingress")
+        both.add(chain, ChainNote(text, policies=consulted))
+    return both
 
 
 def _endpoint_chain(
-    state: State, endpoint: Endpoint, policies: Sequence[Policy], *, inbound: bool
+    endpoint: Endpoint,
+    policies: Sequence[Policy],
+    tiers: Sequence[Tier],
+    vxlan_port: int,
+    *,
+    inbound: bool,
 ) -> Chain:
     prefix = names.TO_ENDPOINT if inbound else names.FROM_ENDPOINT
     policy_prefix = names.POLICY_IN if inbound else names.POLICY_OUT
@@ -274,13 +306,13 @@ def _endpoint_chain(
         # A workload's own tunnel would bypass the policies.
         rules += [
             Rule(
-                f"-p 17 -m multiport --destination-ports {state.settings.vxlan_port}",
+                f"-p 17 -m multiport --destination-ports {vxlan_port}",
                 DROP,
                 "Drop VXLAN encapped packets originating in workloads",
             ),
             Rule("-p 4", DROP, "Drop IPinIP encapped packets originating in workloads"),
         ]
-    rules += tier_rules(state, policies, policy_prefix)
+    rules += tier_rules(tiers, policies, policy_prefix)
     for profile in endpoint.profiles:
         rules += [
             Rule(action=jump(names.limited(profile_prefix, profile))),
@@ -397,6 +429,7 @@ def nat_table(state: State) -> TableRules:
     )
 
 
+@functools.cache
 def raw_table() -> TableRules:
     """The raw table: drops packets of workloads with a spoofed source address."""
     return TableRules(
@@ -422,6 +455,7 @@ def raw_table() -> TableRules:
     )
 
 
+@functools.cache
 def mangle_table() -> TableRules:
     """The mangle table, for preDNAT policies of host endpoints, of which there are none here."""
     return TableRules(
@@ -449,44 +483,3 @@ def mangle_table() -> TableRules:
         ),
         (_hook("PREROUTING", names.PREROUTING), _hook("POSTROUTING", names.POSTROUTING)),
     )
-
-
-# What the chains are about -------------------------------------------------------------------
-
-
-def chain_notes(state: State, chains: Sequence[Chain]) -> dict[str, ChainNote]:
-    """The policy, profile or workload of each chain, by table and chain, for traces.
-
-    A rule of the filter table's ``chains`` that needs a separate note has its number appended.
-    """
-    applied = _applied_policies(state)
-    notes: dict[str, ChainNote] = {}
-    for policy in _used_policies(state, applied):
-        for prefix, word in ((names.POLICY_IN, "ingress"), (names.POLICY_OUT, "egress")):
-            text = f"policy {policy.name}, {word}"
-            notes[names.limited(prefix, policy.name)] = ChainNote(text, policy.name)
-    for profile in state.profiles:
-        for prefix, word in ((names.PROFILE_IN, "ingress"), (names.PROFILE_OUT, "egress")):
-            notes[names.limited(prefix, profile.name)] = ChainNote(
-                f"profile {profile.name}, {word}"
-            )
-    for each in state.local_endpoints():
-        both = applied[each.interface]
-        who = f"workload {each.namespace}/{each.workload}"
-        for prefix, word, policies in (
-            (names.TO_ENDPOINT, "ingress", both[0]),
-            (names.FROM_ENDPOINT, "egress", both[1]),
-        ):
-            text, consulted = f"{who}, {word}", tuple(policy.name for policy in policies)
-            if consulted:
-                text += f"; policies {', '.join(consulted)}"
-            notes[names.limited(prefix, each.interface)] = ChainNote(text, policies=consulted)
-    for chain in chains:
-        for number, rule in enumerate(chain.rules, 1):
-            if rule.policies is not None:
-                notes[f"{chain.name} {number}"] = ChainNote(
-                    notes[chain.name].text, "", rule.policies
-                )
-    by_table = {f"filter {name}": note for name, note in notes.items()}
-    by_table[f"raw {names.PREROUTING}"] = ChainNote("a workload may send only from its own address")
-    return by_table

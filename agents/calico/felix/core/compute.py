@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.felix.core.chains import (
+    RAW_NOTES,
     TableRules,
-    chain_notes,
     filter_table,
     mangle_table,
     nat_table,
@@ -16,12 +16,12 @@ from podwire.agents.calico.felix.core.elsewhere import Selection
 from podwire.agents.calico.felix.core.label_index import LabelIndex
 from podwire.agents.calico.felix.core.names import set_name
 from podwire.agents.calico.felix.core.network import Network, network_of
-from podwire.agents.calico.felix.core.policy_chains import PolicyCompiler
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets
+from podwire.emulator.base.memo import Memo
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from podwire.agents.calico.felix.core.model import State
+    from podwire.agents.calico.felix.core.model import NetworkSet, State
     from podwire.agents.calico.resources.selector import Selector
     from podwire.emulator.net.steps import ChainNote
 
@@ -51,20 +51,26 @@ class Desired(NamedTuple):
     rejected: tuple[str, ...] = ()
 
 
-def compute(state: State, compiler: PolicyCompiler | None = None) -> Desired:
-    """Compute everything; equal states give equal results, faster with the same ``compiler``."""
+def compute(state: State, memo: Memo | None = None) -> Desired:
+    """Compute everything; equal states give equal results.
+
+    With the ``memo`` of the previous call, unchanged policies, workloads and sets cost a look-up.
+    """
+    memo = memo or Memo()
+    memo.start_run()
     wanted = RequiredSets(state.version)
+    filter_rules, notes = filter_table(state, wanted, memo)
     tables = {
         "raw": raw_table(),
         "mangle": mangle_table(),
         "nat": nat_table(state),
-        "filter": filter_table(state, wanted, compiler or PolicyCompiler()),
+        "filter": filter_rules,
     }
-    notes = chain_notes(state, tables["filter"].chains)
-    return Desired(tables, _sets(state, wanted), network_of(state), notes, state.rejected)
+    sets = _sets(state, wanted, memo)
+    return Desired(tables, sets, network_of(state), notes | RAW_NOTES, state.rejected)
 
 
-def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:
+def _sets(state: State, wanted: RequiredSets, memo: Memo) -> dict[str, WantedSet]:
     """The IP sets by name: felix's fixed ones, then those that policy rules use."""
     hosts = tuple(format_ip(ip) for ip in sorted({node.ip for node in state.nodes}))
     pools = sorted(state.pools, key=lambda pool: pool.cidr)
@@ -82,26 +88,31 @@ def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:
     if state.vxlan_enabled:
         sets["all-vxlan-net"] = WantedSet("hash:net", hosts)
     named = {set_name(name, state.version): each for name, each in sets.items()}
-    index = LabelIndex(state.endpoints if wanted.selectors or wanted.ports else ())
+    index = memo.call(
+        "all", LabelIndex, state.endpoints if wanted.selectors or wanted.ports else ()
+    )
     for name, selector in sorted(wanted.selectors.items()):
-        named[name] = WantedSet("hash:net", _selected(state, index, selector), Selection(selector))
+        named[name] = memo.call(name, _selected, index, selector, state.network_sets, state.version)
     for name, port in sorted(wanted.ports.items()):
-        named[name] = WantedSet("hash:ip,port", _ports(index, *port), Selection(*port))
+        named[name] = memo.call(name, _ports, index, *port)
     return named
 
 
-def _selected(state: State, index: LabelIndex, selector: Selector) -> tuple[str, ...]:
+def _selected(
+    index: LabelIndex, selector: Selector, network_sets: tuple[NetworkSet, ...], version: int
+) -> WantedSet:
     """The addresses of selected endpoints and the networks of selected NetworkSets, sorted."""
     addresses = {ip for endpoint in index.matching(selector) for ip in endpoint.addresses}
     nets: set[str] = set()
-    for each in state.network_sets:
+    for each in network_sets:
         if selector.matches(each.labels):
             for net in each.nets:
-                nets |= _HALVES[state.version] if net.endswith("/0") else {net}
-    return (*(format_ip(ip) for ip in sorted(addresses)), *sorted(nets))
+                nets |= _HALVES[version] if net.endswith("/0") else {net}
+    members = (*(format_ip(ip) for ip in sorted(addresses)), *sorted(nets))
+    return WantedSet("hash:net", members, Selection(selector))
 
 
-def _ports(index: LabelIndex, selector: Selector, protocol: str, port: str) -> tuple[str, ...]:
+def _ports(index: LabelIndex, selector: Selector, protocol: str, port: str) -> WantedSet:
     found = {
         (ip, named.port)
         for endpoint in index.matching(selector)
@@ -109,4 +120,5 @@ def _ports(index: LabelIndex, selector: Selector, protocol: str, port: str) -> t
         if (named.name, named.protocol) == (port, protocol)
         for ip in endpoint.addresses
     }
-    return tuple(f"{format_ip(ip)},{protocol}:{number}" for ip, number in sorted(found))
+    members = tuple(f"{format_ip(ip)},{protocol}:{number}" for ip, number in sorted(found))
+    return WantedSet("hash:ip,port", members, Selection(selector, protocol, port))

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.agents.calico.felix.core.label_index import required_labels
 from podwire.emulator.kube.apimachinery.label_index import SelectorsByLabel
 from podwire.emulator.net.addr import format_ip
 
@@ -49,12 +48,9 @@ class _Set(NamedTuple):
     holders: Counter[str]
 
 
-def _by_label(selections: Mapping[str, Selection]) -> SelectorsByLabel[str]:
+def _by_label(selections: Iterable[tuple[str, Selection]]) -> SelectorsByLabel[str]:
     """Index the names of sets by the labels that their selectors require."""
-    required = []
-    for name, selection in selections.items():
-        required.append((name, list(required_labels(selection.selector.root))))
-    return SelectorsByLabel(required)
+    return SelectorsByLabel([(name, each.selector.required_labels) for name, each in selections])
 
 
 class Elsewhere:
@@ -65,7 +61,8 @@ class Elsewhere:
         self._labels: dict[str, Mapping[str, str]] = {}
         self._keys_by_profile: dict[str, set[str]] = {}
         self._sets: dict[str, _Set] = {}
-        self._set_names: SelectorsByLabel[str] = SelectorsByLabel()
+        # Built on demand, so that a series of new policies does not rebuild it for each.
+        self._set_names: SelectorsByLabel[str] | None = None
         # By set, the members that came or went since it was last emptied.
         self.changed: dict[str, set[str]] = {}
 
@@ -107,9 +104,9 @@ class Elsewhere:
             self.changed.pop(name, None)
         new = {name: selections[name] for name in selections if name not in self._sets}
         self._sets |= {name: _Set(selection, Counter()) for name, selection in new.items()}
-        self._set_names = _by_label(selections)
+        self._set_names = None
 
-        new_names = _by_label(new)
+        new_names = _by_label(new.items())
         for endpoint in self._endpoints.values() if new else ():
             labels = self._labels_of(endpoint)
             for name in new_names.candidates(labels):
@@ -127,6 +124,8 @@ class Elsewhere:
         return labels | endpoint.labels
 
     def _count(self, endpoints: Iterable[Endpoint], step: int) -> None:
+        if self._set_names is None:
+            self._set_names = _by_label((name, each.selection) for name, each in self._sets.items())
         for endpoint in endpoints if self._sets else ():
             labels = self._labels_of(endpoint)
             for name in self._set_names.candidates(labels):

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.calico.resources.selector import And, Comparison
 from podwire.emulator.kube.apimachinery.label_index import ObjectsByLabel
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from podwire.agents.calico.felix.core.model import Endpoint
-    from podwire.agents.calico.resources.selector import Node, Selector
+    from podwire.agents.calico.resources.selector import Selector
 
 
 class LabelIndex:
@@ -22,13 +21,5 @@ class LabelIndex:
 
     def matching(self, selector: Selector) -> list[Endpoint]:
         """Return the selected endpoints, in their order."""
-        candidates = self._index.candidates(required_labels(selector.root))
+        candidates = self._index.candidates(selector.required_labels)
         return [endpoint for endpoint in candidates if selector.matches(endpoint.labels)]
-
-
-def required_labels(node: Node) -> Iterator[tuple[str, str]]:
-    """Yield labels that every selected endpoint has."""
-    if isinstance(node, Comparison) and node.op == "==":
-        yield node.label, node.value
-    for operand in node.operands if isinstance(node, And) else ():
-        yield from required_labels(operand)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import json
+from collections import defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -186,10 +187,12 @@ class StateReader:
         if not self._sorted:
             self._parsed = dict(sorted(self._parsed.items()))
             self._sorted = True
-        records = [each.record for each in self._parsed.values()]
+        records: dict[type, list[Any]] = defaultdict(list)
+        for parsed in self._parsed.values():
+            records[type(parsed.record)].append(parsed.record)
 
         def of[T](kind: type[T]) -> tuple[T, ...]:
-            return tuple(record for record in records if type(record) is kind)
+            return tuple(records[kind])
 
         configurations = {each.name: each.spec for each in of(_Configuration)}
         profiles, policies, stored = of(Profile), of(Policy), of(Tier)

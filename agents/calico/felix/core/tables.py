@@ -15,6 +15,7 @@ from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch
 
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.chains import TableRules
+    from podwire.emulator.base.memo import Memo
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.rules import Rule, Table
 
@@ -36,7 +37,11 @@ def appended_lines(chain: Chain) -> tuple[list[str], list[str]]:
     return named.lines(), named.hashes()
 
 
-def restore_text(table: Table, name: str, wanted: TableRules, *, insert: bool) -> str:
+def _has_rules(present: list[Rule], wanted: Chain) -> bool:
+    return [_hash_of(rule) for rule in present] == wanted.hashes()
+
+
+def restore_text(table: Table, name: str, wanted: TableRules, memo: Memo, *, insert: bool) -> str:
     """Input for iptables-restore --noflush that updates a table; "" if nothing differs."""
     declared: list[str] = []
     rules: list[str] = []
@@ -44,7 +49,8 @@ def restore_text(table: Table, name: str, wanted: TableRules, *, insert: bool) -
     own = {chain.name: chain for chain in wanted.chains}
     for chain in wanted.chains:
         present = table.chains.get(chain.name)
-        if present is None or [_hash_of(rule) for rule in present.rules] != chain.hashes():
+        # Each edit gives a chain a new list of rules, so the memo misses no other program's edit.
+        if present is None or not memo.call((name, chain.name), _has_rules, present.rules, chain):
             declared.append(f":{chain.name} - [0:0]")
             rules += [f"-A {chain.name} {line}" for line in chain.lines()]
     for builtin in table.builtins:
@@ -90,14 +96,18 @@ def full_text(wanted: dict[str, TableRules]) -> str:
     return "\n".join(lines)
 
 
-def sync_tables(netfilter: Netfilter, wanted: dict[str, TableRules], *, insert: bool) -> int:
+def sync_tables(
+    netfilter: Netfilter, wanted: dict[str, TableRules], memo: Memo, *, insert: bool
+) -> int:
     """Apply what differs; returns the number of changed tables.
 
+    With the ``memo`` of the previous call, only chains that changed on either side are compared.
     Raises RestoreError (a UsageError) with the line that iptables-restore rejected.
     """
+    memo.start_run()
     touched = 0
     for name, rules in wanted.items():
-        text = restore_text(netfilter.table(name), name, rules, insert=insert)
+        text = restore_text(netfilter.table(name), name, rules, memo, insert=insert)
         if text:
             netfilter.restore(text, noflush=True)
             touched += 1

@@ -26,12 +26,13 @@ from podwire.agents.calico.resources.tiers import DEFAULT, resolve_tiers
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.agents.calico.felix.core.model import Policy, State
+    from podwire.agents.calico.felix.core.model import Policy
+    from podwire.agents.calico.resources.tiers import Tier
 
 
-def tier_rules(state: State, policies: Sequence[Policy], prefix: str) -> Iterator[Rule]:
+def tier_rules(stored: Sequence[Tier], policies: Sequence[Policy], prefix: str) -> Iterator[Rule]:
     """Yield the jumps to sorted policies, whose chains have the ``prefix``."""
-    tiers = resolve_tiers(state.tiers, dict.fromkeys(each.tier for each in policies))
+    tiers = resolve_tiers(stored, dict.fromkeys(each.tier for each in policies))
     is_tiered = [*tiers] != [DEFAULT.name]
     for name, group in groupby(policies, lambda each: each.tier):
         members = tuple(each.name for each in group)

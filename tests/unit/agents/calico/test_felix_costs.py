@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 from unittest import mock
 
+from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.elsewhere import Elsewhere, Selection
 from podwire.agents.calico.felix.core.model import (
@@ -16,11 +18,14 @@ from podwire.agents.calico.felix.core.model import (
     Settings,
     State,
 )
-from podwire.agents.calico.felix.core.policy_chains import PolicyCompiler
+from podwire.agents.calico.felix.core.rules import Chain
 from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.resources.kinds import key_of_resource
 from podwire.agents.calico.resources.selector import Selector, parse_selector
 from podwire.agents.calico.store.datastore import KVPair
+from podwire.emulator.base.memo import Memo
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.compute import Desired
@@ -67,8 +72,8 @@ def new_policy_chains(before: Desired, after: Desired) -> int:
 def test_only_changed_policies_are_compiled_again() -> None:
     policies = tuple(policy(number, peer=number + 1) for number in range(4))
     state = State("node", endpoints=tuple(map(endpoint, range(4))), policies=policies)
-    compiler = PolicyCompiler()
-    last = compute(state, compiler)
+    memo = Memo()
+    last = compute(state, memo)
     for change, compiled in (
         ({"policies": (policy(0, peer=9), *policies[1:])}, 1),
         ({"policies": policies[1:]}, 0),
@@ -76,13 +81,43 @@ def test_only_changed_policies_are_compiled_again() -> None:
         ({"version": 6, "endpoints": state.endpoints[:2]}, 1),
     ):
         state = replace(state, **change)
-        desired = compute(state, compiler)
+        desired = compute(state, memo)
         assert desired == compute(state)
         assert new_policy_chains(last, desired) == compiled
         last = desired
     # The remaining policy needs one set for its peer, and one for its named port.
     selections = {wanted.selection for wanted in last.sets.values()} - {None}
     assert selections == {Selection(app(2)), Selection(parse_selector("all()"), "tcp", "http")}
+
+
+def test_a_new_policy_matches_and_compares_nothing_of_the_others_but_repairs_them() -> None:
+    linux = Kernel("node", clock=lambda: 0.0, rng=random.Random(1)).root
+    dataplane, memo = Dataplane(linux), Memo()
+    policies = tuple(policy(number, peer=number + 1) for number in range(20))
+
+    def apply(count: int) -> None:
+        state = State("node", endpoints=tuple(map(endpoint, range(20))), policies=policies[:count])
+        dataplane.apply(compute(state, memo), resync=False)
+
+    for count in (17, 18):
+        apply(count)
+    with (
+        mock.patch.object(
+            Selector, "matches", autospec=True, side_effect=Selector.matches
+        ) as matches,
+        mock.patch.object(Chain, "hashes", autospec=True, side_effect=Chain.hashes) as hashes,
+    ):
+        apply(19)
+    # Its own selector, and that of its peers.
+    assert {call.args[0] for call in matches.call_args_list} == {app(18), app(19)}
+    compared = {call.args[0].name for call in hashes.call_args_list}
+    # The chain that the previous change wrote is read back once.
+    assert {name for name in compared if name.startswith("cali-pi-")} == {"cali-pi-policy-17"}
+
+    rules = run_iptables(linux.netfilter, ["-S", "cali-pi-policy-0"]).stdout
+    assert run_iptables(linux.netfilter, ["-F", "cali-pi-policy-0"]).exit_code == 0
+    apply(20)
+    assert run_iptables(linux.netfilter, ["-S", "cali-pi-policy-0"]).stdout == rules
 
 
 def test_the_nodes_of_a_process_parse_a_policy_once() -> None:
