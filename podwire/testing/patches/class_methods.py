@@ -8,14 +8,11 @@ that were created since the previous one ended, which usually are in the young g
 from __future__ import annotations
 
 import functools
-import gc
 import weakref
 from types import BuiltinFunctionType
 from typing import Any
 
-
-class _Marker:
-    """The collector promotes whole generations, so no newer object is in an older one than this."""
+from podwire.testing.patches.new_objects import NewObjects
 
 
 class BoundMethods:
@@ -26,27 +23,18 @@ class BoundMethods:
         self._names = names
         # By ID, because a redirection changes the hash.
         self._known: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
-        self._marker: _Marker | None = None
+        self._new = NewObjects(BuiltinFunctionType, referent=cls)
 
     def find(self) -> list[Any]:
         """Return the known methods that still exist, and those that are newer than the mark."""
-        for each in self._candidates():
-            is_bound = type(each) is BuiltinFunctionType and each.__self__ is self._cls
-            if is_bound and each.__name__ in self._names:
+        for each in self._new.find():
+            if each.__self__ is self._cls and each.__name__ in self._names:
                 self._known[id(each)] = each
         return list(self._known.values())
 
     def mark(self) -> None:
         """Note that all existing methods are known; call this before the class's patch ends."""
-        self._marker = _Marker()
-
-    def _candidates(self) -> list[Any]:
-        if self._marker is not None:
-            # In this order, a collection between the calls either hides nothing or the marker too.
-            young = gc.get_objects(0) + gc.get_objects(1)
-            if any(each is self._marker for each in young):
-                return young
-        return gc.get_referrers(self._cls)
+        self._new.mark()
 
 
 @functools.cache  # one for each patched class, which the table lists

@@ -14,7 +14,9 @@ import pytest
 
 from podwire.testing.instances.ownership import OlderObjects
 from podwire.testing.instances.remains import Remains
+from podwire.testing.patches.new_objects import NewObjects
 from podwire.testing.serving import crash
+from podwire.testing.serving.files import bound_methods, files_in_pods
 from podwire.testing.simulation.simulation import Simulation
 from tests.support.operations import executed_lines
 from tests.unit.testing.test_crash import FOREVER_S, Pod, in_virtual_time
@@ -22,6 +24,7 @@ from tests.unit.testing.test_ownership import Referable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
+    from pathlib import Path
 
 
 @dataclass
@@ -131,3 +134,45 @@ def test_a_later_simulation_scans_the_heap_only_if_new_objects_have_aged(
         with mock.patch.object(gc, "get_referrers", wraps=gc.get_referrers) as scan:
             assert years(methods) == {2001}
     assert scan.call_count == scans
+
+
+@pytest.mark.parametrize(
+    ("generation", "expected"), [(None, {2, 3}), (0, {1, 2, 3}), (1, {0, 1, 2, 3})]
+)
+def test_a_scan_ends_with_the_generation_of_the_mark(
+    generation: int | None, expected: set[int]
+) -> None:
+    class Numbered(Record):
+        pass
+
+    new = NewObjects(Numbered)
+    with without_collections():
+        records = [Numbered(0)]
+        gc.collect(1)
+        records.append(Numbered(1))
+        gc.collect(0)
+        new.mark()
+        records.append(Numbered(2))
+        if generation is not None:
+            gc.collect(generation)
+        records.append(Numbered(3))
+        assert {each.number for each in new.find()} == expected
+
+
+@pytest.mark.parametrize("generation", [0, 1])
+def test_a_later_block_finds_the_new_methods_of_a_file(tmp_path: Path, generation: int) -> None:
+    with without_collections(), (tmp_path / "log").open("w") as file:
+        with files_in_pods():
+            pass
+        write = file.write
+        gc.collect(generation)
+        with files_in_pods():
+            assert any(each is write for each in bound_methods.found())
+
+
+def test_a_later_block_with_an_open_file_skips_the_old_objects(tmp_path: Path) -> None:
+    with without_collections(), (tmp_path / "log").open("w"):
+        with files_in_pods():
+            pass
+        with mock.patch.object(gc, "get_objects", wraps=gc.get_objects) as scan, files_in_pods():
+            assert scan.call_args_list == [mock.call(0)]

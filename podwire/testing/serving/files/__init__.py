@@ -14,6 +14,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.testing.serving.files import (
+    bound_methods,
     databases,
     descriptors,
     locks,
@@ -35,6 +36,7 @@ def files_in_pods() -> Generator[None]:
     with contextlib.ExitStack() as stack:
         for module in (descriptors, locks, databases, shared_buffers, shared_transactions):
             stack.enter_context(module.PATCHES.installed())
+        stack.callback(bound_methods.mark)
         yield
 
 
