@@ -124,6 +124,8 @@ def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:
     for name in (*own_entries(directory), KUBECTL_CACHE):
         path = os.path.join(real, name)
         shutil.rmtree(path, ignore_errors=True)
+        with contextlib.suppress(OSError):
+            os.unlink(path)  # a file or a link
         if not os.path.lexists(path):
             continue
         from podwire.emulator.host.linux.user_namespace import remove_all

@@ -51,6 +51,10 @@ MODULES: Final = (
     "podwire.cluster.state.kubeconfig",
     "podwire.cluster.supervisor.daemon",
     "podwire.cluster.launch",
+    "podwire.cluster.components.cluster_record",
+    "podwire.cluster.components.first_objects",
+    "podwire.cluster.state.loopback_ranges",
+    "podwire.map.feeds",
     "yaml",
     # The journals, to which most tests write.
     "podwire.agents.apiserver.journal.stored",
@@ -132,6 +136,7 @@ def _import_all() -> None:
     for module in MODULES:
         importlib.import_module(module)
     from podwire.agents.apiserver.definitions import shapes
+    from podwire.agents.apiserver.rbac.core.defaults import default_objects
     from podwire.cluster.components import control_plane_process, preload
 
     control_plane_process.import_code()
@@ -139,6 +144,7 @@ def _import_all() -> None:
     network.control_plane()
     preload.share_code(network)
     shapes()  # of all kinds: each control plane would read them
+    default_objects()
     _prepare_credentials()
     move_code_together(profile)
     make_all_immortal()
