@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 VXLAN_PORT: Final = 8472  # the Linux kernel's default, not IANA's 4789
 CARRIER_PORT: Final = 8473  # the raw IP tunnel port
+# Ports that VXLAN is sent from, so that flows differ in their outer source port (RFC 7348 section
+# 5) as on a real network.  Each costs a socket, and its own entries in the flow cache.
+SOURCE_PORTS: Final = 4
 
 Address = tuple[str, int]
 

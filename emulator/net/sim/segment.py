@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base import linux
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
-from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, PeerTable
+from podwire.emulator.net.link import (
+    CARRIER_PORT,
+    SOURCE_PORTS,
+    VXLAN_PORT,
+    LinkCounters,
+    PeerTable,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,6 +23,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.sim.host import SimHost
     from podwire.emulator.net.sim.world import World
     from podwire.emulator.net.stack.devices.underlay import Egress
+
+# VXLAN's first source port: the start of the dynamic range that RFC 7348 recommends.
+FIRST_SOURCE_PORT: Final = 49152
 
 
 class Segment:
@@ -33,8 +42,9 @@ class SimTransport(PeerTable):
     ``host`` only identifies the transport within ``segment``: the fabric need not know it.
     """
 
-    # No real sockets limit the range, so vxlan devices use their default.
-    source_ports = (0, 0)
+    # As many as a node's process has.  With Linux's default range, each connection would get its
+    # own outer connection, and none could use the flow cache's shared entries.
+    source_ports = (FIRST_SOURCE_PORT, FIRST_SOURCE_PORT + SOURCE_PORTS - 1)
 
     def __init__(
         self,

@@ -18,7 +18,13 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
-from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, PeerTable
+from podwire.emulator.net.link import (
+    CARRIER_PORT,
+    SOURCE_PORTS,
+    VXLAN_PORT,
+    LinkCounters,
+    PeerTable,
+)
 from podwire.emulator.net.stack.devices.underlay import GsoPacket
 from podwire.emulator.net.udp.held_ports import HeldPorts
 from podwire.emulator.net.udp.sniffers import Sniffers
@@ -33,10 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.underlay import Egress
     from podwire.emulator.net.udp.underlay_socket import Batch
 
-# Sockets VXLAN is sent from, so that flows differ in their outer source port (RFC 7348 section 5)
-# as on a real network; more would only cost file descriptors.
-SOURCE_SOCKETS: Final = 4
-# Times to look for that many free consecutive ports; each loopback address has its own 28,000.
+# Times to look for free consecutive source ports; each loopback address has its own 28,000.
 SOURCE_PORT_TRIES: Final = 100
 # What is received from one socket in one iteration of the loop.  The limit in bytes matters more:
 # ACKs are sent once an iteration, and a sender whose whole window (512 KiB) is received in one
@@ -134,7 +137,7 @@ class UnderlayDriver(PeerTable):
 
     def _open_sources(self) -> list[UnderlaySocket]:
         """Bind consecutive ports, because a vxlan device has a range of them (``srcport``)."""
-        self._held = HeldPorts.hold(self._host, SOURCE_SOCKETS)
+        self._held = HeldPorts.hold(self._host, SOURCE_PORTS)
         if self._held is not None:
             self._held_ports = self._held.ports
             return [self._open(port, is_held=True) for port in self._held.ports]
@@ -142,7 +145,7 @@ class UnderlayDriver(PeerTable):
             opened = len(self._sockets)
             first = self._open(0).address[1]
             try:
-                for step in range(1, SOURCE_SOCKETS):
+                for step in range(1, SOURCE_PORTS):
                     self._open(first + step)
             except OSError, OverflowError:
                 for sock in self._sockets[opened:]:
@@ -152,7 +155,7 @@ class UnderlayDriver(PeerTable):
             return self._sockets[opened:]
         raise OSError(
             errno.EADDRINUSE,
-            f"no {SOURCE_SOCKETS} consecutive free UDP source ports for VXLAN on {self._host}",
+            f"no {SOURCE_PORTS} consecutive free UDP source ports for VXLAN on {self._host}",
         )
 
     async def close(self) -> None:

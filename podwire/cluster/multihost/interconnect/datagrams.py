@@ -17,8 +17,9 @@ from podwire.cluster.multihost.interconnect.core.envelope import (
 from podwire.cluster.multihost.interconnect.core.services import Service
 from podwire.cluster.multihost.interconnect.senders import Senders
 from podwire.cluster.multihost.interconnect.shared_ports import bind_shared, receive_shared
+from podwire.emulator.net.link import SOURCE_PORTS
 from podwire.emulator.net.udp.held_ports import HeldPorts
-from podwire.emulator.net.udp.underlay import MAX_RECEIVES_PER_TURN, SOURCE_SOCKETS
+from podwire.emulator.net.udp.underlay import MAX_RECEIVES_PER_TURN
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class Datagrams:
         self._loop = asyncio.get_running_loop()
         self._senders = Senders()
         # Only this user can send from these ports, so their datagrams need no check.
-        self._held = HeldPorts.hold(own_host, SOURCE_SOCKETS)
+        self._held = HeldPorts.hold(own_host, SOURCE_PORTS)
         self._trusted_ports = self._held.ports if self._held else range(0)
         # The stand-ins for host ports, which also send the replies.
         self._host_ports: dict[Address, UnderlaySocket] = {}
