@@ -16,7 +16,7 @@ class FlowLog:
 
     Every counter that counted the packet goes to ``counters``.  A stage whose result could differ
     for the next packet of the flow (a NEW connection, -m statistic, -m recent, a rate limit, a
-    queue) sets ``cacheable`` to False.  One whose result could differ for another TCP segment
+    queue) sets ``cacheable`` to False.  One whose result could differ for another packet
     between the same client and server, because it reads the client's port or the flags, sets
     ``is_general`` to False.  ``is_steady`` is False if the segment changed a tracked connection.
 
@@ -25,7 +25,7 @@ class FlowLog:
     ``max_length`` the longest packet, as it came in, that no device has to fragment; ``outputs``
     where the packet went, a FlowOutput for each copy; ``tunnel`` the IP-in-IP device that wrote the
     outer header in the output's ``prefix``; ``vxlan`` the device that chose the outer source port;
-    ``tables`` the conntrack tables that tracked a TCP segment.
+    ``tables`` the conntrack tables that tracked the inner packet.
     """
 
     __slots__ = (
@@ -65,6 +65,10 @@ class FlowLog:
         missing = len(self.counters) - len(self.lengths)
         if missing:
             self.lengths += [length] * missing
+
+    def is_inner(self, length: int) -> bool:
+        """Report whether a packet of this length is the logged one, not a tunnel's outer one."""
+        return length <= self.input_length
 
     def limit_length(self, mtu: int, length: int) -> None:
         """Note that a device with this MTU took the packet, ``length`` bytes long there."""
