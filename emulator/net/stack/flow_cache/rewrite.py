@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.net.stack.flow_cache.keys import protocol_at
 from podwire.emulator.net.stack.packet import TCP, UDP
+from podwire.emulator.net.wire.ip import PORTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,14 +78,24 @@ class Rewrite(ABC):
         """Rewrite one valid packet of this flow, without its prefix."""
         if self.changes_nothing:
             return data
+        return self._with_tail(data, self._new_tail, self._l4_delta)
+
+    def datagram_with_ports(self, data: bytes, sport: int, dport: int) -> bytes:
+        """Rewrite a UDP datagram between this flow's addresses to have these ports."""
+        old = data[self.layout.addresses_at : self._tail_end]
+        new = self._new_tail[: -PORTS.size] + PORTS.pack(sport, dport)
+        return self._with_tail(data, new, (sum_of(old) - sum_of(new)) % 0xFFFF)
+
+    def _with_tail(self, data: bytes, tail: bytes, l4_delta: int) -> bytes:
+        """Replace the IP header and the ports, which changes the checksum by ``l4_delta``."""
         start, end = self._up_to_tail(data), self._tail_end
-        if self._l4_delta:
+        if l4_delta:
             at = self._checksum_at
             check = data[at] << 8 | data[at + 1]
             if check or self.is_tcp:
-                packed = _U16.pack((check + self._l4_delta) % 0xFFFF or 0xFFFF)
-                return b"".join((start, self._new_tail, data[end:at], packed, data[at + 2 :]))
-        return b"".join((start, self._new_tail, data[end:]))
+                packed = _U16.pack((check + l4_delta) % 0xFFFF or 0xFFFF)
+                return b"".join((start, tail, data[end:at], packed, data[at + 2 :]))
+        return b"".join((start, tail, data[end:]))
 
     @abstractmethod
     def _up_to_tail(self, data: bytes) -> bytes:

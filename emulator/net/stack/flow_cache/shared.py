@@ -1,10 +1,13 @@
-"""Entries that all TCP connections between a client and a server share, like megaflows in OVS.
+"""Entries that all connections between a client and a server share, like megaflows in OVS.
 
 Most connections end after a few segments, so an entry for each would cost more than it saves.  But
 their paths are the same unless a stage reads the client's port or the flags (see ``FlowLog``).  A
 shared entry repeats such a path for any segment.  Connection tracking is not skipped: it checks
 every segment and supplies the translated ports.  The segment that opens a tracked connection always
 takes the slow path, where the rules decide on it.
+
+UDP is treated alike, because each DNS lookup is a new connection.  Its datagrams count as segments
+here.  Only tracked ones share entries: without the server's port, one could be a tunnel's.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from podwire.emulator.net.addr import IP_MAX, V6
 from podwire.emulator.net.stack.flow_cache.entry import FlowEntry
 from podwire.emulator.net.stack.flow_cache.ipv4.rewrite import SEGMENT_FIELDS
 from podwire.emulator.net.stack.flow_cache.keys import PLAIN_FLAGS, is_global_ipv6
-from podwire.emulator.net.stack.netfilter.conntrack.connection import NAT_MASK
+from podwire.emulator.net.stack.netfilter.conntrack.connection import NAT_MASK, SEEN_REPLY
 from podwire.emulator.net.stack.packet import TCP, UDP, Packet
 
 if TYPE_CHECKING:
@@ -40,8 +43,8 @@ _IPV6_SEGMENT: Final = struct.Struct("!IHBB16s16sHH9sBHH")
 
 
 def _ipv6_fields(data: bytes) -> tuple[Any, ...] | None:
-    """Return the ``SEGMENT_FIELDS`` of TCP over IPv6, with 0 for those that it lacks; else None."""
-    if len(data) < 60 or data[6] != TCP or not is_global_ipv6(data, 0):
+    """Return the ``SEGMENT_FIELDS`` of an IPv6 segment, with 0 for the missing ones; else None."""
+    if len(data) < 60 or data[6] not in (TCP, UDP) or not is_global_ipv6(data, 0):
         return None
     first, length, proto, hop_limit, src, dst, *tcp = _IPV6_SEGMENT.unpack_from(data)
     if length != len(data) - 40:
@@ -87,7 +90,8 @@ def _kind_of(connection: Connection, reply: bool) -> object:
     _, client, service, _, port = connection.original
     _, server, seen_client, server_port, _ = connection.reply
     nat, mark = connection.status & NAT_MASK, connection.mark
-    return reply, client, service, port, server, seen_client, server_port, nat, mark
+    is_new = not (reply or connection.status & SEEN_REPLY)
+    return reply, is_new, client, service, port, server, seen_client, server_port, nat, mark
 
 
 class SharedEntries:
@@ -105,7 +109,7 @@ class SharedEntries:
         self._count = 0
 
     def run(self, place: object, datagram: bytes, prefix: int, gso_size: int, now: float) -> int:
-        """Handle the packet at ``datagram[prefix]``, if it is a TCP segment with an entry."""
+        """Handle the packet at ``datagram[prefix]``, if it is a segment with an entry."""
         data = datagram[prefix:] if prefix else datagram
         if len(data) < _HEADERS_LEN:
             return UNSHARED
@@ -117,21 +121,25 @@ class SharedEntries:
                 return UNSHARED
             fields = ipv6_fields
             first, _, _, frag, ttl, _, src, dst, sport, dport, _, flags, _, _ = fields
+        proto = ttl & 0xFF
+        if gso_size and proto != TCP:
+            return UNSHARED
         path = self._paths.get((place, first, frag, ttl, src, dst))
         if path is None:
-            is_tcp = first >> 8 == 0x45 and ttl & 0xFF == TCP and not frag & 0x3FFF
-            return UNKNOWN if is_tcp or src > IP_MAX else UNSHARED
+            is_segment = first >> 8 == 0x45 and proto in (TCP, UDP) and not frag & 0x3FFF
+            return UNKNOWN if is_segment or src > IP_MAX else UNSHARED
         table = path.table
         connection: Connection | None = None
         kind: object = None
         reply = False
         if table is not None:
-            found = table.find_established((TCP, src, dst, sport, dport), flags, now)
+            found = table.find_known((proto, src, dst, sport, dport), flags, now)
             if found is None:
                 return UNSHARED
             connection, reply = found
-            is_long = connection.packets[reply] >= LONG_FLOW_SEGMENTS and connection.steady
-            if is_long and flags in PLAIN_FLAGS:
+            if connection.packets[reply] >= LONG_FLOW_SEGMENTS and (
+                proto == UDP or (connection.steady and flags in PLAIN_FLAGS)
+            ):
                 return UNSHARED
             kind = _kind_of(connection, reply)
             _, _, _, dport, sport = connection.original if reply else connection.reply
@@ -139,7 +147,9 @@ class SharedEntries:
         if entry is None:
             return UNSHARED if kind in path.entries else UNKNOWN
         rewritten = data
-        if connection is not None or not entry.rewrite.changes_nothing:
+        if proto == UDP:
+            rewritten = entry.rewrite.datagram_with_ports(data, sport, dport)
+        elif connection is not None or not entry.rewrite.changes_nothing:
             rewritten = entry.rewrite.with_ports(data, fields, sport, dport)
         if entry.vxlan is not None:
             entry = path.entries.get((kind, entry.vxlan.source_port(rewritten)))
@@ -181,16 +191,19 @@ class SharedEntries:
             return
         kind: object = None
         is_general = flow.is_general and len(flow.tables) <= 1
-        tracked = [each for each in flow.connections if each[0].proto == TCP]
+        proto = ttl & 0xFF
+        tracked = [each for each in flow.connections if flow.is_inner(each[2])]
         if tracked:
             connection, reply, _ = tracked[0]
             kind = _kind_of(connection, reply)
             after = Packet(flow.outputs[0].data)
-            inverse = (TCP, after.dst, after.src, after.dport, after.sport)
+            inverse = (proto, after.dst, after.src, after.dport, after.sport)
             is_general &= inverse == (connection.original if reply else connection.reply)
+        elif proto == UDP:
+            is_general = False
         # The others are the outer connections of tunnels.  One of UDP with replies may turn into a
         # stream, which needs the slow path.
-        flow.connections = [each for each in flow.connections if each[0].proto != TCP]
+        flow.connections = [each for each in flow.connections if not flow.is_inner(each[2])]
         is_general &= not any(each[0].steady and each[0].proto == UDP for each in flow.connections)
         entry = SharedEntry.of(datagram, prefix, flow, outer=outer) if is_general else None
         flow.connections += tracked

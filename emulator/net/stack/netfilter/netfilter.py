@@ -238,8 +238,9 @@ class Netfilter(PacketFilter):
     def _note_tracking(self, packet: Packet) -> None:
         connection, flow = packet.ct, packet.flow
         if flow is not None:
-            if packet.proto == TCP:
+            if flow.is_inner(len(packet.data)):
                 flow.tables.append(self.conntrack)
+            if packet.proto == TCP:
                 flow.is_steady &= connection is not None and connection.steady and is_plain(packet)
                 flow.cacheable &= ct_state(packet) == CT_ESTABLISHED
             elif (

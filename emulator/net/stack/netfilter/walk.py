@@ -26,7 +26,7 @@ from podwire.emulator.net.stack.netfilter.rules import (
     RuleSpec,
 )
 from podwire.emulator.net.stack.netfilter.targets.plain import MarkTarget
-from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.steps import ChainNote, DropOrigin, RuleOwner
 from podwire.emulator.net.wire import ipv4
 
@@ -284,7 +284,8 @@ class Walker:
 
 def _is_general(reads: int, packet: Packet) -> bool:
     """Report whether what a rule ``reads`` is the same for all connections to a server."""
-    if packet.proto != TCP:
+    flow = packet.flow
+    if flow is None or not flow.is_inner(len(packet.data)):
         return True  # the outer packet of a tunnel
     return reads == READS_DPORT and packet.ct is not None and not packet.ct_reply
 

@@ -317,20 +317,26 @@ class ConntrackTable:
         self._account(connection, packet, reply)
         return None
 
-    def find_established(
+    def find_known(
         self, key: tuple[int, int, int, int, int], flags: int, now: float
     ) -> tuple[Connection, bool] | None:
-        """Return the connection of a TCP segment that ``follow`` can take, and its direction."""
+        """Return the connection of a packet that ``follow`` can take, and its direction.
+
+        The packet is UDP, or TCP with these ``flags``.
+        """
         found = self._by_tuple.get(key)
-        if found is None or flags & (RST | ACK) != ACK or self.listeners:
+        if found is None or self.listeners:
             return None
         connection, reply = found
         if connection.expire_at <= now or self.incidents is not None:
             return None
-        return found if reply or connection.status & SEEN_REPLY else None
+        if connection.proto == UDP:
+            return found
+        is_established = reply or connection.status & SEEN_REPLY
+        return found if is_established and flags & (RST | ACK) == ACK else None
 
     def follow(self, connection: Connection, packet: Packet, reply: bool, now: float) -> bool:
-        """Track a segment for the flow cache; False if it is INVALID, which ``track`` counts."""
+        """Track a packet for the flow cache; False if it is INVALID, which ``track`` counts."""
         if not is_sound(packet) or not self._advance(connection, packet, reply, now):
             return False
         self._account(connection, packet, reply)

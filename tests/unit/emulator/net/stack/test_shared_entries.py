@@ -1,4 +1,4 @@
-"""Short TCP connections share flow cache entries, with no observable difference."""
+"""Short connections share flow cache entries, with no observable difference."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.net.addr import IP_MAX, V6, format_ip
+from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import tcp, tcp_segment
 from tests.support.net.joined_kernels import Segment
@@ -16,12 +17,17 @@ from tests.support.networks.calico_kernels import CalicoSegment
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.net.stack.netns import NetNs
+
 PORTS = range(40000, 40012)
 PATHS = [(0, Segment), (1, Segment), (1, CalicoSegment), (1, partial(Segment, version=6))]
 NAT = """*nat
--A PREROUTING -d 10.3.0.1/32 -p tcp --dport 80 -j DNAT --to-destination {}:8080
--A PREROUTING -d 10.3.0.1/32 -p tcp --dport 81 -j DNAT --to-destination {}:8081
+-A PREROUTING -d 10.3.0.1/32 -p tcp --dport 80 -j DNAT --to-destination {0}:8080
+-A PREROUTING -d 10.3.0.1/32 -p tcp --dport 81 -j DNAT --to-destination {0}:8081
+-A PREROUTING -d 10.3.0.1/32 -p udp --dport 53 -j DNAT --to-destination {0}:5353
+-A OUTPUT -d 10.3.0.1/32 -p udp --dport 53 -j DNAT --to-destination {0}:5353
 -A POSTROUTING -p tcp -j MASQUERADE --random-fully
+-A POSTROUTING -p udp --dport 5353 -j MASQUERADE --random-fully
 COMMIT
 """
 
@@ -40,11 +46,12 @@ class Shop:
         for kernel in net.kernels:
             if kind is not CalicoSegment:
                 kernel.root.device("flannel.1").srcport = (50000, 50001)
-            net.restore(kernel.root, NAT.format(address, address))
+            net.restore(kernel.root, NAT.format(address))
             net.restore(kernel.root, f"*filter\n{rules}\nCOMMIT\n")
         self.listeners = {
             port: self.server.sockets.tcp_listen(self.any, 8000 + port) for port in (80, 81)
         }
+        self.name_server = self.server.sockets.udp_bind(self.any, 5353)
 
     def without_cache(self) -> Shop:
         for kernel in self.net.kernels:
@@ -65,6 +72,22 @@ class Shop:
         connection.close(now=net.now)
         net.advance(0.001)
         return answer
+
+    def look_up(self, port: int, client: NetNs | None = None, *, waits: bool = True) -> list[bytes]:
+        """Send two queries from one socket, as libc does, and return the responses."""
+        sockets = (client or self.client).sockets
+        sock = sockets.udp_bind(self.any, port, self.service._replace(port=53))
+        for query in (b"the A records of web", b"the AAAA records of web"):
+            sock.send(query)
+            self.net.settle()
+        if not waits:
+            sock.close()
+        while (received := self.name_server.receive()) is not None:
+            self.name_server.send(received.data * 2, received.source)
+            self.net.settle()
+        responses = [each.data for each in iter(sock.receive, None)]
+        sock.close()
+        return responses
 
     def observed(self) -> list[object]:
         found: list[object] = []
@@ -127,6 +150,49 @@ def test_later_connections_make_no_entries_and_only_their_syn_takes_the_slow_pat
     packets = now.tx_packets + now.rx_packets - sent.tx_packets - sent.rx_packets
     assert flows.hits - hits == packets - 10
     assert len(flows) == entries
+
+
+UDP_RULES = [
+    "-A FORWARD -m conntrack --ctstate NEW",
+    "-A FORWARD -p udp --sport 40007 -j DROP",
+    "-A FORWARD -p udp --dport 40007 -j DROP",
+    "-A FORWARD -m conntrack --ctstatus SEEN_REPLY",
+]
+
+
+@pytest.mark.parametrize(
+    ("server_node", "kind", "rules"),
+    [(*path, "") for path in PATHS] + [(1, Segment, rules) for rules in UDP_RULES],
+)
+@pytest.mark.parametrize("is_from_node", [False, True])
+def test_lookups_have_the_results_and_counters_of_the_slow_path(
+    server_node: int, kind: Callable[[], Segment], rules: str, is_from_node: bool
+) -> None:
+    shops = Shop(server_node, rules, kind), Shop(server_node, rules, kind).without_cache()
+    results = []
+    for shop in shops:
+        node = shop.net.kernels[0].root
+        node.route_replace(Route(shop.net.prefix("10.3.0.1/32"), dev="eth0"))
+        client = node if is_from_node else shop.client
+        # The responses to a closed socket cause ICMP errors, which NAT has to translate.
+        results.append([shop.look_up(port, client, waits=port % 5 != 4) for port in PORTS])
+    assert results[0] == results[1]
+    assert len(results[0][0]) == 2
+    assert shops[0].observed() == shops[1].observed()
+
+
+@pytest.mark.parametrize(("server_node", "kind"), PATHS)
+def test_only_the_first_query_of_a_later_lookup_takes_the_slow_path(
+    server_node: int, kind: Callable[[], Segment]
+) -> None:
+    shop = Shop(server_node, kind=kind)
+    for port in range(30000, 30060, 3):
+        shop.look_up(port)
+    flows = shop.net.kernels[0].flows
+    entries, hits = len(flows), flows.hits
+    for port in range(33000, 33030, 3):
+        assert len(shop.look_up(port)) == 2
+    assert (len(flows), flows.hits - hits) == (entries, 30)
 
 
 @pytest.mark.parametrize(
