@@ -240,7 +240,11 @@ class ConnectionTable:
             heapq.heappush(self._heap, (at, self._heap_count, connection))
 
     def _keep_time_wait(self, connection: TcpConnection) -> None:
-        self._time_wait[(*connection.local, *connection.remote)] = connection
+        key = (*connection.local, *connection.remote)
+        if key not in self._time_wait:
+            # Its entry in the heap is for a retransmission, and would wake the node for nothing.
+            connection.timer_at = None
+        self._time_wait[key] = connection
         if len(self._time_wait) > MAX_TIME_WAIT:
             self.mib["TcpExtTCPTimeWaitOverflow"] += 1
             self._forget(next(iter(self._time_wait.values())))

@@ -166,6 +166,16 @@ def test_half_open_connections_time_out_after_the_synack_retries(ns: Namespace) 
     assert listener.half_open == 0
 
 
+def test_a_connection_in_time_wait_has_no_earlier_timer(ns: Namespace) -> None:
+    listener = ns.table.tcp_listen(0, 80)
+    accept_one(ns)
+    listener.accept().close(now=ns.now)
+    (fin,) = ns.segments()
+    ns.tcp(5000, 80, Segment(1, fin.seq + 1, ACK | 1, 1000))
+    ns.segments()
+    assert ns.table.get_timer() == ns.now + 60
+
+
 def test_a_newer_syn_replaces_a_connection_in_time_wait(ns: Namespace) -> None:
     listener = ns.table.tcp_listen(0, 80)
     accept_one(ns)
