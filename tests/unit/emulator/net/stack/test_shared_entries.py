@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.net.addr import IP_MAX, V6, format_ip
+from podwire.emulator.net.sim.segment import SimTransport
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import tcp, tcp_segment
@@ -45,7 +46,7 @@ class Shop:
         address = format_ip(net.subnet(server_node).host(3) & IP_MAX)
         for kernel in net.kernels:
             if kind is not CalicoSegment:
-                kernel.root.device("flannel.1").srcport = (50000, 50001)
+                kernel.root.device("flannel.1").srcport = SimTransport.source_ports
             net.restore(kernel.root, NAT.format(address))
             net.restore(kernel.root, f"*filter\n{rules}\nCOMMIT\n")
         self.listeners = {
