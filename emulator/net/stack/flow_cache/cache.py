@@ -12,7 +12,7 @@ one entry ends, and behind which another begins (``devices/fault_stage.py``).
 
 An entry is invalid after any configuration change (the kernel's generation), after a change of its
 conntrack entry, and during a capture or trace.  Packets with IP options or extension headers,
-fragments, link-local IPv6 and ICMP other than pings always take the slow path.  Short TCP
+fragments, link-local IPv6 and ICMP other than pings always take the slow path.  Short
 connections, and segments with SYN or FIN, use the entries of ``shared.py``.
 """
 
