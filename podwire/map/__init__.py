@@ -6,7 +6,7 @@ The data takes this path from the cluster to a page::
     objects, outcomes,                    │
     fault_counts                        core/
 
-``poller`` takes the newest values from its five sources, and diagnoses the cluster.  ``live`` runs
+``poller`` diagnoses the cluster whenever one of its five sources reports a change.  ``live`` runs
 one poller while there are viewers, and streams to each of them the frames that the pure ``core``
 builds.  ``source`` and ``feeds`` connect the stream to servers.  ``protocol`` is a second stream,
 with the messages of the pod network's protocol, and ``packets`` a third, with the decoded packets

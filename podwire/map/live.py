@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from podwire.map.core import frame as framing
     from podwire.map.core.actions import Json
     from podwire.map.core.frame import Observation, Overlay
-    from podwire.map.core.pace import Rationing
     from podwire.map.core.snapshot import Snapshot, View
     from podwire.map.objects import WatchedObjects
 else:
@@ -66,10 +65,10 @@ class LiveMap:
         self._task: asyncio.Task[None] | None = None
         self._poller: polling.Poller | None = None
         self._newest: Observation | None = None
-        self._refresh = asyncio.Event()
         self._last_viewer_left_at = 0.0
-        # For a cluster whose virtual time follows the wall clock; set it before the first viewer.
-        self.rationing: Rationing | None = None
+        # For a browser, where work is expensive: flows are followed this many times less often.
+        # Set it before the first viewer.
+        self.slowdown = 1
         # A watch of the API's objects that the owner runs, also while there are no viewers.
         self.shared_objects: WatchedObjects | None = None
         self._min_interval_s = 0.0
@@ -106,6 +105,7 @@ class LiveMap:
             if not is_running:
                 # The first poll cannot confirm a finding that may be transient.
                 await anext(observations)
+                self.refresh()
             return (await anext(observations)).snapshot
 
     def newest_evidence(self) -> Evidence | None:
@@ -113,10 +113,9 @@ class LiveMap:
         return None if self._newest is None else self._newest.snapshot.evidence
 
     def refresh(self) -> None:
-        """Poll without waiting for the interval, for example after an action."""
-        self._refresh.set()
-        if self.rationing:
-            self.rationing.wake()
+        """Poll without waiting for a report, for example after an action."""
+        if self._poller is not None:
+            self._poller.refresh()
 
     @contextlib.contextmanager
     def fast_forward(self, interval_s: float) -> Generator[None]:
@@ -136,7 +135,7 @@ class LiveMap:
             await asyncio.wait([self._task])
 
     async def _observations(self, selected: str) -> AsyncGenerator[Observation]:
-        """Register a viewer, and yield the newest observation after each poll."""
+        """Register a viewer, and yield the newest observation whenever there is one."""
         features.load("map")  # or the poller would take the imports for the cost of a frame
         woken = asyncio.Event()
         self._viewers[woken] = selected
@@ -181,7 +180,7 @@ class LiveMap:
                     group=group,
                     events=self._events,
                     clock=self._clock,
-                    rationing=self.rationing,
+                    slowdown=self.slowdown,
                     shared_objects=self.shared_objects,
                 )
                 await self._poll_for_viewers(self._poller)
@@ -198,9 +197,7 @@ class LiveMap:
     async def _poll_for_viewers(self, poller: polling.Poller) -> None:
         loop = asyncio.get_running_loop()
         while self._viewers or loop.time() < self._last_viewer_left_at + LINGER_S:
-            started = loop.time()
-            self._refresh.clear()
-            self._newest = await poller.poll(set(self._viewers.values()))
-            self._wake_viewers()
-            interval_s = max(self._newest.interval_s, self._min_interval_s)
-            await poller.pause(started, interval_s, self._refresh)
+            if observation := await poller.step(any(self._viewers.values())):
+                self._newest = observation
+                self._wake_viewers()
+            await poller.pause(self._min_interval_s)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import logging
 from typing import TYPE_CHECKING, Final
@@ -30,9 +31,14 @@ if TYPE_CHECKING:
     from podwire.emulator.base.tls.failures import TlsFailure
     from podwire.emulator.kube.client.rest import RestClient
 
-# The time between two checks that the API server responds, and between two attempts to reach it.
-CHECK_INTERVAL_S: Final = 0.4
-# After this many checks, it looks for kinds that an add-on has defined since.
+# The time between two checks that the API server responds, unless an object changes.
+CHECK_INTERVAL_S: Final = 2.0
+# The time between two attempts to reach it.
+RETRY_S: Final = 0.4
+# After an object has changed, the check waits this long for its entry in the journal, and for more.
+SETTLE_S: Final = 0.2
+# After this many checks, and after a change in the journal, it
+# looks for kinds that an add-on has defined since.
 CHECKS_PER_DISCOVERY: Final = 10
 _log: Final = logging.getLogger("podwire.map.watch")
 # The map itself reports an API server that is unavailable.
@@ -42,15 +48,17 @@ _log.setLevel(logging.ERROR)
 class WatchedObjects:
     """The objects that ``gather`` lists, and the nodes' leases; they stay during an API outage."""
 
-    def __init__(self, api: RestClient, slowdown: int = 1) -> None:
+    def __init__(self, api: RestClient, fixed_interval_s: float | None = None) -> None:
         """Prepare the watches, which ``run`` starts.
 
-        The API server is checked ``slowdown`` times less often than usual.
+        With ``fixed_interval_s``, the API server is checked at that interval, whatever changes.
         """
         self._api = api
         # Receives the node of each pod that changes, and "" for other objects.
         self.on_change: Callable[[str], None] = lambda node: None
-        self._slowdown = slowdown
+        self._fixed_interval_s = fixed_interval_s
+        # Set when an object has changed since the last check.
+        self._needs_check = asyncio.Event()
         self._informers: dict[str, Informer] = {}
         self._objects: dict[str, Sequence[Object]] = {}
         # The kinds whose lists in ``_objects`` are out of date.
@@ -88,6 +96,11 @@ class WatchedObjects:
         """Whether the first lists have neither arrived nor failed."""
         return not self._informers and not self._error
 
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a response of the API server is outstanding."""
+        return self.is_loading or self._check_sent_at is not None
+
     def delay(self, limit_s: float, watched_s: float) -> Delay | None:
         """Return the API server's outstanding response, if any; the map is ``watched_s`` old."""
         if self._error:
@@ -106,12 +119,17 @@ class WatchedObjects:
                 await self._watch(network)
             except* (PodwireError, OSError) as errors:
                 error = errors.exceptions[0]
-                self._error = str(error)
+                self._set_error(str(error))
                 self.tls_failure = None
                 if isinstance(error, ApiUnreachableError):
                     self.tls_failure = error.tls_failure
             self.has_result.set()
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await asyncio.sleep(RETRY_S)
+
+    def _set_error(self, error: str) -> None:
+        if error != self._error:
+            self._error = error
+            self.on_change("")
 
     async def _watch(self, network: str) -> None:
         """Run an informer for each kind, and return when the add-ons' kinds have changed."""
@@ -130,17 +148,37 @@ class WatchedObjects:
             self._informers = informers
             self._objects = {}
             self._changed = set(informers)
-            self._error = ""
+            self.on_change("")
+            self._set_error("")
             for count in itertools.count(1):
-                self.dns_logs = await dns_logs(self._api, self.objects()["Pod"])
+                await self._read_dns_logs()
                 self.has_result.set()
-                await asyncio.sleep(CHECK_INTERVAL_S * self._slowdown)
+                await self._wait_for_check()
+                version = self.journal.version
                 await self._check()
                 is_discovery_due = count % CHECKS_PER_DISCOVERY == 0
+                if self._fixed_interval_s is None and self.journal.version != version:
+                    is_discovery_due = True
                 if is_discovery_due and await addon_resources(self._api, network_groups) != addons:
                     break
             for task in tasks:
                 task.cancel()
+
+    async def _read_dns_logs(self) -> None:
+        logs = await dns_logs(self._api, self.objects()["Pod"])
+        if logs != self.dns_logs:
+            self.dns_logs = logs
+            self.on_change("")
+
+    async def _wait_for_check(self) -> None:
+        if self._fixed_interval_s is not None:
+            await asyncio.sleep(self._fixed_interval_s)
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CHECK_INTERVAL_S):
+                await self._needs_check.wait()
+                await asyncio.sleep(SETTLE_S)
+        self._needs_check.clear()
 
     async def _create_informers(
         self, custom_resources: Sequence[resource.Resource]
@@ -179,10 +217,9 @@ class WatchedObjects:
         def on_event(_event: str, old: Object | None, new: Object | None) -> None:
             self._changed.add(kind)
             obj = new or old
-            if kind == "Pod" and obj is not None:
-                self.on_change(obj["spec"].get("nodeName", ""))
-            elif not _is_routine(kind, old, new):
-                self.on_change("")
+            if obj is not None and not _is_routine(kind, old, new):
+                self._needs_check.set()
+                self.on_change(obj["spec"].get("nodeName", "") if kind == "Pod" else "")
 
         informer = Informer(
             self._api,
@@ -196,18 +233,20 @@ class WatchedObjects:
 
 
 def _is_routine(kind: str, old: Object | None, new: Object | None) -> bool:
-    """Return whether a change is not worth a poll: a lease, an Event, or a Node's heartbeat."""
-    if kind in ("Lease", "Event"):
+    """Return whether a change is not worth a poll: a lease or a Node's heartbeat."""
+    if kind == "Lease":
         return True
     if kind != "Node" or old is None or new is None:
         return False
-    return old.get("spec") == new.get("spec") and _conditions(old) == _conditions(new)
+    return _without_heartbeat(old) == _without_heartbeat(new)
 
 
-def _conditions(node: Object) -> list[tuple[str, str]]:
-    """Return a Node's conditions without their timestamps."""
-    conditions = node.get("status", {}).get("conditions", ())
-    return [(condition["type"], condition["status"]) for condition in conditions]
+def _without_heartbeat(node: Object) -> object:
+    """Return the content of a Node, without the timestamps of its conditions."""
+    metadata, status = node["metadata"], node.get("status", {})
+    conditions = [(each["type"], each["status"]) for each in status.get("conditions", ())]
+    marks = metadata.get("labels"), metadata.get("annotations")
+    return marks, node.get("spec"), {**status, "conditions": conditions}
 
 
 def _namespace_and_name(obj: Object) -> tuple[str, str]:

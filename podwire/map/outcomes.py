@@ -22,6 +22,8 @@ from podwire.map.core.effects import pointing_to_cause
 from podwire.map.core.keys import finding_identity
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.diagnosis.core.calls.dependencies import Explanation
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding, Subject
@@ -32,15 +34,21 @@ if TYPE_CHECKING:
 TIME_SHARE: Final = 0.1
 # A machine that hangs prolongs a round without using the CPU.
 MAX_PAUSE_S: Final = 10.0
-# The least pause after a round without findings.
-HEALTHY_PAUSE_S: Final = 2.0
+# In virtual time, a round seems to cost nothing.
+MIN_PAUSE_S: Final = 0.25
 
 
 class WatchedOutcomes:
     """Runs the rounds, and keeps their results."""
 
-    def __init__(self, transport: Connector) -> None:
+    def __init__(self, transport: Connector, notify: Callable[[], None], slowdown: int) -> None:
+        """Prepare the rounds; ``notify`` is called when one needs a poll for its results.
+
+        The least pause between two is ``slowdown`` times longer than usual.
+        """
+        self._min_pause_s = MIN_PAUSE_S * slowdown
         self._transport = transport
+        self._notify = notify
         self._next: asyncio.Queue[tuple[Evidence, ClusterStatus]] = asyncio.Queue(1)
         # The findings that only the nodes can derive, and that two rounds in a row have had.
         self.findings: list[Finding] = []
@@ -83,15 +91,19 @@ class WatchedOutcomes:
         while True:
             evidence, status = await self._next.get()
             started = loop.time()
+            known = self._results()
             current = await self._round(evidence, status)
             # One round is not enough: the nodes can have changed since the evidence was read.
             self.findings = [current[identity] for identity in current if identity in previous]
             self.is_unconfirmed = len(current) > len(self.findings)
             previous = current
+            if self.is_unconfirmed or self._results() != known:
+                self._notify()
             pause_s = min(MAX_PAUSE_S, (loop.time() - started) / TIME_SHARE)
-            if not current:
-                pause_s = max(pause_s, HEALTHY_PAUSE_S)
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(max(pause_s, self._min_pause_s))
+
+    def _results(self) -> object:
+        return self.findings, self.harmless, self._remedies, self.notes, self._explanations
 
     async def _round(
         self, evidence: Evidence, status: ClusterStatus

@@ -1,4 +1,4 @@
-"""Observes a cluster repeatedly, and diagnoses what it sees.
+"""Observes a cluster whenever it changes, and diagnoses what it sees.
 
 The map matters most when a part of the cluster is broken, so a poll never depends on any one part.
 Background tasks keep the newest value of each source: the ``status``, the API's ``objects``, the
@@ -6,13 +6,16 @@ state of each of the ``machines``, the ``outcomes`` of flows, and the ``fault_co
 requests fresh values, waits a short time for them, and then works with whatever it has.  A late
 response counts for the next poll, and ``core.lateness`` decides whether a late machine is silent.
 
-``core.pace`` explains how often a poll runs, and which machines it reads.
+Each source reports when it has changed.  Between polls, the poller only follows the traffic, which
+needs no diagnosis, and looks for machines that have stopped reporting.  See also ``core.pace``.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.client.status import machines_of
@@ -42,7 +45,9 @@ from podwire.map.core.lateness import (
     waiting_text,
     widespread_finding,
 )
-from podwire.map.core.snapshot import Snapshot, key
+from podwire.map.core.scene.wire import BUSY_BYTES_PER_S
+from podwire.map.core.schedule import Schedule
+from podwire.map.core.snapshot import Snapshot
 from podwire.map.core.timers import timers
 from podwire.map.core.traffic import Traffic
 from podwire.map.fault_counts import WatchedCounts
@@ -52,12 +57,12 @@ from podwire.map.outcomes import WatchedOutcomes
 from podwire.map.status import WatchedStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable
+    from collections.abc import Awaitable, Callable, Iterable
 
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding
     from podwire.emulator.host.control.dns_review import DnsReview
-    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.node_state import NodeReport, NodeState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
@@ -68,10 +73,9 @@ FIRST_POLL_EXTRA_S: Final = 3.0
 # A review of cluster DNS costs its nodes time for each Service, so it gets a bounded share.
 DNS_INTERVAL_S: Final = 2.0
 DNS_TIME_SHARE: Final = 0.02
-# While the map waits for a machine of a large cluster, it judges the delay this often.
-WAITING_INTERVAL_S: Final = 2.0
-# The weight of the last poll in the moving average of the cost.
-_COST_WEIGHT: Final = 0.25
+# The rates are updated this long after the first report of traffic, so that the next reports, which
+# follow at the same interval as the updates, are not just too late for them.
+_TRAFFIC_LAG_S: Final = 0.1
 
 
 class Poller:
@@ -86,100 +90,159 @@ class Poller:
         group: asyncio.TaskGroup,
         events: EventLog,
         clock: Callable[[], float],
-        rationing: pace.Rationing | None,
+        slowdown: int = 1,
         shared_objects: WatchedObjects | None = None,
     ) -> None:
         self._transport = transport
         self._group = group
         self._events = events
         self._clock = clock
-        self._rationing = rationing
-        self._slowdown = pace.RATIONED_SLOWDOWN if rationing else 1
+        self._schedule = Schedule(slowdown)
 
-        # The sources, and the event by which they report a change since the last poll.
-        self._changed = asyncio.Event()
-        self._status = WatchedStatus(status, group)
-        self._objects = shared_objects or WatchedObjects(api, self._slowdown)
+        # The sources, the event by which they end a pause, and whether they need a poll.
+        self._is_woken = asyncio.Event()
+        self._needs_poll = False
+        self._is_refreshing = asyncio.Event()
+        self._status = WatchedStatus(status, group, self._changed)
+        self._objects = shared_objects or WatchedObjects(api)
         self._objects.on_change = self._object_changed
         self._owns_objects = shared_objects is None
         # The pod network whose objects are watched, the task that does so, and when it started.
         self._network: str | None = None
         self._objects_task: asyncio.Task[None] | None = None
         self._watched_since = 0.0
-        self._outcomes = WatchedOutcomes(transport)
+        self._outcomes = WatchedOutcomes(transport, self._request_poll, slowdown)
         self._counts = WatchedCounts(transport, group)
         self._machines: dict[str, WatchedMachine] = {}
         self._machine_tasks: dict[str, asyncio.Task[None]] = {}
         self._dns_reviews: dict[str, DnsReview] = {}
+        self._needs_dns_review = asyncio.Event()
 
         # What the last poll saw.
-        self._topology: object = None
-        # The machines that are silent, or for which the map is waiting.
-        self._unheard: set[str] = set()
+        self._observation: Observation | None = None
         self._lateness = Lateness()
         self._verdict = Verdict()
-        self._recently_changed: set[str] = set()
+        self._recently_read: set[str] = set()
         self._candidate_findings: list[Finding] = []
         # Whether some of these findings are not shown until a second poll confirms them.
         self._is_unconfirmed = False
         self._traffic = Traffic(clock())
+        self._traffic_due_at = 0.0
 
-        # The CPU time of the last poll here and on the machines, and the average of the former.
-        self._own_cost_s = 0.0
-        self._responses_cost_s = 0.0
-        self._average_cost_s = 0.0
-        self._no_early_poll_until = 0.0
+        # The loop's time at the start of the last step, and the time that it and its frames took.
+        self._step_at = -math.inf
+        self._cost_s = 0.0
+        # When the last poll started, and when the last observation was made.
+        self._polled_at = -math.inf
+        self._shown_at = -math.inf
         self._is_host_busy = False
 
     def add_cost(self, seconds: float) -> None:
-        """Count time that was spent on the last observation towards the interval."""
-        self._own_cost_s += seconds
+        """Count time that was spent on the last observation towards the next pause."""
+        self._cost_s += seconds
 
-    async def poll(self, selected: Collection[str]) -> Observation:
-        """Observe the cluster once; ``selected`` has the keys that the viewers have selected.
+    def refresh(self) -> None:
+        """End the pause, and recheck the cluster."""
+        self._is_refreshing.set()
+        self._request_poll()
 
-        Raises PodwireError if the cluster's status was never available.
+    async def step(self, has_selection: bool) -> Observation | None:
+        """Return a new observation, or None if the last one still holds.
+
+        ``has_selection`` says whether a viewer sees details.  Raises PodwireError if the cluster's
+        status was never available.
         """
+        self._step_at = now = asyncio.get_running_loop().time()
+        self._cost_s = 0.0
+        last, status = self._observation, self._status.newest
+        if last is None or status is None:
+            return await self._poll(is_recheck=True)
+        self._check_reports(status)
+        is_recheck = self._is_refreshing.is_set()
+        is_recheck |= self._schedule.is_recheck_due(now, has_timers=bool(last.timers))
+        if is_recheck or self._needs_poll or self._schedule.are_failures_due(now):
+            return await self._poll(is_recheck=is_recheck)
+
+        self._counts.request(status)
+        snapshot = self._with_traffic(last.snapshot)
+        if not self._is_worth_showing(snapshot, last, has_selection):
+            return None
+        self._shown_at = now
+        self._observation = replace(last, snapshot=snapshot, fault_counts=self._counts.texts)
+        return self._observation
+
+    def _is_worth_showing(self, new: Snapshot, last: Observation, has_selection: bool) -> bool:
+        """Return whether new rates or counts call for a frame."""
+        if self._traffic.has_packets or self._counts.texts != last.fault_counts:
+            return True
+        old = last.snapshot
+        if _notable_traffic(new) != _notable_traffic(old):
+            return True
+        # Only details show the trickle of an idle machine.
+        is_fading = new.flows != old.flows or (has_selection and new.nic_loads != old.nic_loads)
+        return is_fading and self._step_at >= self._shown_at + pace.FADING_INTERVAL_S
+
+    async def pause(self, min_interval_s: float) -> None:
+        """Wait until a poll is needed, or it is time to look at the machines' reports."""
+        loop = asyncio.get_running_loop()
+        await _wait_for_all([self._is_woken], self._next_step_at() - loop.time())
+        if self._is_woken.is_set() and not self._needs_poll:
+            await asyncio.sleep(_TRAFFIC_LAG_S)
+        self._is_woken.clear()
+        # Constant changes must leave the CPU to the cluster for at least half of the time.
+        end = max(
+            self._polled_at + pace.MIN_INTERVAL_S,
+            self._step_at + max(min_interval_s, 2 * self._cost_s),
+        )
+        if end > loop.time():
+            await _wait_for_all([self._is_refreshing], end - loop.time())
+
+    def _next_step_at(self) -> float:
+        interval_s = pace.report_interval_s(len(self._machines))
+        if self._traffic.has_packets:
+            return self._traffic_due_at
+        if self._counts.texts or self._is_host_busy:
+            return self._step_at + interval_s / 2
+        alive = (each for each in self._machines.values() if each.state and not each.has_request)
+        overdue_at = min((each.overdue_at for each in alive), default=math.inf)
+        return max(self._step_at + interval_s / 4, min(self._step_at + interval_s, overdue_at))
+
+    async def _poll(self, *, is_recheck: bool) -> Observation:
+        """Read the machines that have changed, or for a recheck others too, and diagnose."""
+        loop = asyncio.get_running_loop()
+        self._polled_at = self._shown_at = loop.time()
+        self._is_refreshing.clear()
         is_first = self._status.newest is None
-        status = await self._read_status()
+        status = await self._status.read(pace.response_timeout_s(len(self._machines)))
         if is_first:
             self._start_tasks()
         if status["network"] != self._network:
             self._watch_objects(status["network"])
-        if self._rationing and status["topology"] != self._topology:
-            self._rationing.changed()
-        self._topology = status["topology"]
         self._update_connections(status)
-        interval_s = self._next_interval_s()
         self._counts.request(status)
-        await self._read_machines(status, selected, is_first=is_first)
-        self._reset_changed()
+        await self._read_machines(status, is_first=is_first, is_recheck=is_recheck)
+        self._needs_poll = False
+        self._is_woken.clear()
+        if is_first:
+            # The first lists of objects are no change of the cluster.
+            self._schedule.forget_changes()
+        if is_recheck:
+            self._schedule.rechecked(loop.time())
 
-        loop = asyncio.get_running_loop()
         started = loop.time()
         # The map does not know which cluster the viewer's shell has selected.
         with suggesting_for(status["name"]):
-            observation = self._observe(status, interval_s)
+            self._observation = observation = self._observe(status)
+        is_behind = any(machine.has_unread_change for machine in self._machines.values())
+        if is_behind or self._is_unconfirmed or self._status.newest is not status:
+            self._request_poll()
         await asyncio.sleep(0)  # the loop's time may be cached
         self.add_cost(loop.time() - started)
         return observation
 
-    async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
-        """Wait until the next poll is due, or ``refresh`` is set.
-
-        ``started`` is the loop's time at the start of the last poll.
-        """
-        if self._is_large:
-            await self._pause_until_change(started, interval_s, refresh)
-        else:
-            await self._pause_for_interval(started, interval_s, refresh)
-
     @property
-    def _is_large(self) -> bool:
-        return len(self._machines) > pace.MAX_COMPLETE_MACHINES
-
-    async def _read_status(self) -> ClusterStatus:
-        return await self._status.read(pace.response_timeout_s(len(self._machines)))
+    def _follows_flows(self) -> bool:
+        return len(self._machines) <= pace.MAX_FOLLOWED_MACHINES
 
     def _watch_objects(self, network: str) -> None:
         """Watch the objects, including the network's; a cluster can restart with another one."""
@@ -193,11 +256,27 @@ class Poller:
 
     def _start_tasks(self) -> None:
         self._group.create_task(self._outcomes.run(), name="map.outcomes")
-        self._group.create_task(self._sweep(), name="map.sweep")
+        self._group.create_task(self._status.run(self._transport), name="map.topology")
         self._group.create_task(self._review_dns(), name="map.dns")
 
+    def _request_poll(self) -> None:
+        self._needs_poll = True
+        self._is_woken.set()
+
+    def _changed(self) -> None:
+        self._schedule.changed(asyncio.get_running_loop().time())
+        self._request_poll()
+
+    def _machine_reported(self, report: NodeReport) -> None:
+        if report["has_changed"]:
+            self._changed()
+        if report["conversations"] and not self._traffic.has_packets:
+            self._is_woken.set()
+        if report["has_failures"]:
+            self._schedule.failed()
+
     def _object_changed(self, node: str) -> None:
-        self._changed.set()
+        self._changed()
         if node in self._machines:
             self._machines[node].changed()
 
@@ -215,92 +294,87 @@ class Poller:
             if name in self._machines:
                 continue
             machine = WatchedMachine(
-                name, address, self._transport, phase=len(self._machines), notify=self._changed.set
+                name,
+                address,
+                self._transport,
+                on_report=self._machine_reported,
+                notify=self._request_poll,
             )
             self._machines[name] = machine
             self._machine_tasks[name] = self._group.create_task(
-                machine.run(len(addresses), self._slowdown), name=f"map.machine.{name}"
+                machine.run(len(addresses)), name=f"map.machine.{name}"
             )
 
-    def _next_interval_s(self) -> float:
-        """Add the last poll's cost to the average, and return the interval that this allows."""
-        self._average_cost_s += (self._own_cost_s - self._average_cost_s) * _COST_WEIGHT
-        self._own_cost_s = 0.0
-        return pace.interval_s(len(self._machines), self._average_cost_s)
-
     async def _read_machines(
-        self, status: ClusterStatus, selected: Collection[str], *, is_first: bool
+        self, status: ClusterStatus, *, is_first: bool, is_recheck: bool
     ) -> None:
-        """Request the complete states of the machines, and wait a short time for the responses."""
-        machines = list(self._machines.values())
-        if self._is_large and not is_first:
-            machines = self._choose_machines(selected)
-        responses = []
-        for machine in machines:
-            machine.needs_complete = True
-            if machine.request_state():
-                responses.append(machine.replied)
+        """Request the states of some machines, and wait a short time for the responses."""
+        machines = [*self._machines.values()] if is_first else self._choose_machines(is_recheck)
+        self._recently_read = {machine.name for machine in machines}
+        responses = [machine.replied for machine in machines if machine.request_state()]
         timeout_s = pace.response_timeout_s(len(self._machines), len(responses))
         if is_first:
             timeout_s += FIRST_POLL_EXTRA_S
             if not why_api_is_down(status):
                 responses.append(self._objects.has_result)
-        else:
-            self._responses_cost_s = pace.responses_s(len(self._machines), len(responses))
         await _wait_for_all([*responses, self._counts.is_idle], timeout_s)
 
-    def _choose_machines(self, selected: Collection[str]) -> list[WatchedMachine]:
-        """Return the machines that a poll of a large cluster reads: changed, silent or selected."""
-        changed = [machine for machine in self._machines.values() if machine.has_unread_change]
-        changed.sort(key=lambda machine: machine.read_at)
-        names = set(self._unheard)
+    def _choose_machines(self, is_recheck: bool) -> list[WatchedMachine]:
+        """Return the machines that a poll reads, starting with those that have waited longest."""
+        doubted: set[str] = set()
         if self._is_unconfirmed:
             # A finding lasts only if a second reading has it too.
-            names |= self._recently_changed
-        self._recently_changed = {machine.name for machine in changed[: pace.MAX_CHANGED_MACHINES]}
-        names |= self._recently_changed
-        chosen = []
+            doubted = self._recently_read | {each.node for each in self._candidate_findings}
+        free = [machine for machine in self._machines.values() if not machine.has_request]
+        free.sort(key=lambda machine: (not machine.has_changed, machine.read_at))
+        chosen = [each for each in free if is_recheck or each.has_changed or each.name in doubted]
+        return chosen[: pace.MAX_READ_MACHINES]
+
+    def _update_traffic(self, evidence: Evidence) -> None:
+        """Add the machines' reports to the rates, which are steady with one from each machine."""
+        now = asyncio.get_running_loop().time()
+        if self._traffic.has_packets and now < self._traffic_due_at - _TRAFFIC_LAG_S / 2:
+            return
+        self._traffic_due_at = now + pace.report_interval_s(len(self._machines)) / 2
+        reports = {name: machine.take_traffic() for name, machine in self._machines.items()}
+        readings = {}
         for name, machine in self._machines.items():
-            if name in names or key("machine", name) in selected:
-                chosen.append(machine)
-        return chosen
+            if machine.reading and name in evidence.nodes:
+                readings[name] = machine.reading
+        self._traffic.update(evidence, reports, self._clock(), readings)
 
-    def _reset_changed(self) -> None:
-        """Clear the report of changes, unless some of them are left for the next poll."""
-        if self._rationing:
-            self._rationing.polled(has_changed=self._changed.is_set())
-        self._changed.clear()
-        if any(machine.has_unread_change for machine in self._machines.values()):
-            self._changed.set()
+    def _with_traffic(self, snapshot: Snapshot) -> Snapshot:
+        """Return a snapshot with the rates after the machines' newest reports."""
+        self._update_traffic(snapshot.evidence)
+        return replace(
+            snapshot,
+            flows=self._traffic.flows(),
+            loads=self._traffic.loads(),
+            nic_loads=self._traffic.nic_loads(),
+        )
 
-    def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
+    def _observe(self, status: ClusterStatus) -> Observation:
         """Derive everything that the viewers see from the newest values of the sources."""
         self._judge_delays(status)
         waiting = self._waiting(status)
         evidence = self._evidence(status, waiting)
         now = self._clock()
-        self._unheard = {*evidence.silent, *waiting}
         findings = self._findings(evidence, status)
         kept = last_known(findings, evidence, self._events.last)
 
-        reports = {name: machine.take_traffic() for name, machine in self._machines.items()}
-        read_at = {name: machine.read_at for name, machine in self._machines.items()}
         # The machines' times are the loop's, but the timers need Unix time.
         to_unix_time = now - asyncio.get_running_loop().time()
-        read_at_unix = {name: at + to_unix_time for name, at in read_at.items()}
-        self._traffic.update(evidence, reports, now, read_at)
+        read_at = {name: each.read_at + to_unix_time for name, each in self._machines.items()}
         snapshot = Snapshot(
             evidence=evidence,
             findings=(*findings, *map(as_last_known, kept)),
-            flows=self._traffic.flows(),
-            loads=self._traffic.loads(),
-            nic_loads=self._traffic.nic_loads(),
             last_known=kept,
             last_subnets=last_subnets(evidence, self._events.last),
-            notes=() if self._is_large else tuple(self._outcomes.notes),
+            notes=tuple(self._outcomes.notes) if self._follows_flows else (),
             stuck_pods=tuple(stuck_pod_notes([*findings, *self._candidate_findings], evidence)),
-            is_partly_checked=self._is_large,
+            is_partly_checked=not self._follows_flows,
         )
+        snapshot = self._with_traffic(snapshot)
 
         components = (status["etcd"], status["controlplane"], *machines_of(status))
         restarts = {component["name"]: component.get("restarts", 0) for component in components}
@@ -309,8 +383,8 @@ class Poller:
             cluster=status["name"],
             snapshot=snapshot,
             events=self._events.newest_first(),
-            timers=timers(evidence, read_at_unix, status.get("not_ready_after_s", 0.0), now),
-            interval_s=interval_s,
+            timers=timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now),
+            interval_s=pace.report_interval_s(len(self._machines)) / 2,
             stale=self._staleness(evidence),
             fault_counts=self._counts.texts,
         )
@@ -328,13 +402,11 @@ class Poller:
                 delays[machine.name] = Delay(
                     machine.waited_s(), limit_s, has_responded, is_stopped=not limit_s
                 )
-        if not why_api_is_down(status):
+        if self._objects.is_awaited and not why_api_is_down(status):
             limit_s = self._response_limit_s(status["controlplane"])
             if delay := self._objects.delay(limit_s, now - self._watched_since):
                 delays[API_SERVER] = delay._replace(is_stopped=not limit_s)
         self._verdict = self._lateness.judge(delays, len(self._machines) + 1, now)
-        for name in self._machines.keys() & (self._verdict.silent | self._verdict.waiting):
-            self._machines[name].mark_late()
 
     def _waiting(self, status: ClusterStatus) -> frozenset[str]:
         """Return the machines that are not silent, but are late or have yet to respond."""
@@ -403,10 +475,13 @@ class Poller:
         findings = causes.lasting(candidates, earlier)
         self._candidate_findings = candidates
         self._is_unconfirmed = len(findings) < len(candidates)
-        if self._is_large:
-            # A large cluster's states are too old and too brief for following flows.
+        now = asyncio.get_running_loop().time()
+        is_round_due = self._schedule.take_round(now, is_unconfirmed=self._outcomes.is_unconfirmed)
+        if is_round_due:
+            self._needs_dns_review.set()
+        if not self._follows_flows:
             return [pointing_to_cause(finding, None, evidence) for finding in findings]
-        if not self._rationing or self._rationing.take_round(self._outcomes.is_unconfirmed):
+        if is_round_due:
             self._outcomes.offer(evidence, status)
         findings = [each for each in findings if each.problem not in self._outcomes.harmless]
         findings = outcomes.joined(findings, self._outcomes.findings)
@@ -433,101 +508,66 @@ class Poller:
 
     def _check_host_load(self) -> None:
         machines = self._machines.values()
-        late = [
-            machine for machine in machines if machine.has_request or machine.misses_heartbeat()
-        ]
+        late = [machine for machine in machines if machine.has_request or machine.misses_report()]
         self._is_host_busy = len(late) > pace.MAX_LATE_MACHINES
 
-    async def _pause_for_interval(
-        self, started: float, interval_s: float, refresh: asyncio.Event
-    ) -> None:
-        """Wait for one interval; with rationing, for several while the cluster is quiet."""
-        loop = asyncio.get_running_loop()
-        await _wait_for_all([refresh], started + interval_s - loop.time())
-        if self._rationing is None:
-            return
-        end = started + self._rationing.quiet_interval_s
-        while loop.time() < end and not refresh.is_set() and not self._changed.is_set():
-            await _wait_for_all([refresh], interval_s)
-
-    async def _pause_until_change(
-        self, started: float, interval_s: float, refresh: asyncio.Event
-    ) -> None:
-        """Wait for the long interval of a large cluster, which ends early if something changes."""
-        loop = asyncio.get_running_loop()
-        end = started + interval_s
-        if self._is_unconfirmed:
-            end = min(end, started + pace.CONFIRM_AFTER_S)
-        if self._events.last and self._events.last.evidence.waiting:
-            end = min(end, started + WAITING_INTERVAL_S)
-        status_read_at = loop.time()
-        while loop.time() < end and not refresh.is_set() and not self._changed.is_set():
-            await _wait_for_all([self._changed], min(end - loop.time(), pace.CONFIRM_AFTER_S))
-            self._check_heartbeats()
-            # No machine reports an injected fault; it shows only in the status.
-            is_status_due = loop.time() >= status_read_at + pace.STATUS_INTERVAL_S
-            if is_status_due and not self._changed.is_set():
-                status_read_at = loop.time()
-                status = await self._read_status()
-                if status["topology"] != self._topology:
-                    break
-        # Constant changes must not cause constant polls.
-        cost_s = self._own_cost_s + self._responses_cost_s
-        self._no_early_poll_until = pace.next_early_poll(self._no_early_poll_until, started, cost_s)
-        await _wait_for_all([refresh], self._no_early_poll_until - loop.time())
-
-    def _check_heartbeats(self) -> None:
-        """Query the machines that miss their heartbeats, and report a change if one is late."""
+    def _check_reports(self, status: ClusterStatus) -> None:
+        """Query the machines that have stopped reporting; a new verdict on them is a change."""
         self._check_host_load()
-        if not self._status.newest:
-            return
-        for component in machines_of(self._status.newest):
-            machine = self._machines.get(component["name"])
-            if machine is None or machine.name in self._unheard or not machine.misses_heartbeat():
-                continue
-            limit_s = self._response_limit_s(component)
-            # A busy host delays many heartbeats, and querying all those would make that worse.
-            if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
+        # A busy host delays many reports, and querying all those machines would make that worse.
+        patience_s = pace.silent_after_s(len(self._machines), is_busy=True) / 2
+        for machine in self._machines.values():
+            is_excused = self._is_host_busy and machine.quiet_for_s() < patience_s
+            if machine.error or (machine.misses_report() and not is_excused):
                 machine.request_state()
-            if machine.error or machine.waited_s() > limit_s:
-                self._changed.set()
-
-    async def _sweep(self) -> None:
-        """Read the machines of a large cluster in turn, for what changes without a report."""
-        while True:
-            if not self._is_large:
-                await asyncio.sleep(pace.MIN_SWEEP_S)
-                continue
-            machines = list(self._machines.values())
-            step_s = pace.sweep_s(len(machines)) / len(machines)
-            for machine in machines:
-                await asyncio.sleep(step_s)
-                if not machine.has_changed and not self._is_host_busy:
-                    machine.request_state()
+        verdict = self._verdict
+        self._judge_delays(status)
+        if self._verdict != verdict:
+            self._changed()
 
     async def _review_dns(self) -> None:
-        """Check the answers of cluster DNS periodically; a problem must be seen twice."""
+        """Check the answers of cluster DNS with each round; a problem must be seen twice."""
         loop = asyncio.get_running_loop()
-        pause_s = DNS_INTERVAL_S
         previous: dict[str, DnsReview] = {}
         while True:
-            await asyncio.sleep(pause_s)
-            is_unconfirmed = previous != self._dns_reviews
-            if self._rationing and not self._rationing.take_review(is_unconfirmed):
-                continue
+            await self._needs_dns_review.wait()
+            self._needs_dns_review.clear()
             status, snapshot = self._status.newest, self._events.last
             if not status or not snapshot or snapshot.evidence.api_error:
                 continue
             started = loop.time()
             reviews = await dns_reviews(snapshot.evidence, status, self._transport)
             confirmed = {
-                pod: review for pod, review in reviews.items() if review == previous.get(pod)
+                pod: review
+                for pod, review in reviews.items()
+                if review == previous.get(pod) or not _has_problem(review)
             }
             if confirmed != self._dns_reviews:
-                self._changed.set()
+                self._request_poll()
+            if confirmed != reviews:
+                self._needs_dns_review.set()
             self._dns_reviews = confirmed
             previous = reviews
-            pause_s = max(DNS_INTERVAL_S, (loop.time() - started) / DNS_TIME_SHARE)
+            await asyncio.sleep(max(DNS_INTERVAL_S, (loop.time() - started) / DNS_TIME_SHARE))
+
+
+def _notable_traffic(snapshot: Snapshot) -> object:
+    """Return the flows and the loads, without the rates that are too low to matter."""
+    flows = [
+        flow
+        if flow.bytes_per_s >= BUSY_BYTES_PER_S
+        else flow._replace(packets_per_s=0, bytes_per_s=0)
+        for flow in snapshot.flows
+    ]
+    loads = [
+        load for load in snapshot.loads if load.bytes_per_s >= BUSY_BYTES_PER_S or load.drops_per_s
+    ]
+    nic_loads = [load for load in snapshot.nic_loads if load.bytes_per_s >= BUSY_BYTES_PER_S]
+    return flows, loads, nic_loads
+
+
+def _has_problem(review: DnsReview) -> bool:
+    return bool(review["reason"] or review["captures"] or review["ignored"])
 
 
 def _blames_delay(finding: Finding, evidence: Evidence) -> bool:

@@ -10,16 +10,18 @@ import podwire
 from podwire.cluster.client.status import machines_of
 from podwire.diagnosis.core.causes import diagnose
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.steps import ROUTINE_DROPS
 from podwire.emulator.net.topology import Address
 from podwire.map.core.frame import Observation, frame_of
 from podwire.map.core.probe.legs import path_of
 from podwire.map.core.probe.overlay import overlay_of
-from podwire.map.core.snapshot import LAYERS, Snapshot, View
-from podwire.map.core.traffic import Traffic
+from podwire.map.core.snapshot import LAYERS, Snapshot, View, root_namespace
+from podwire.map.core.traffic import Reading, Traffic
 from tests.support.builders import pod, service
 from tests.support.cluster.diagnosis import evidence_of
 
 if TYPE_CHECKING:
+    from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_state import Conversation
     from podwire.map.core.probe.legs import ProbePath
 
@@ -83,14 +85,27 @@ def grown(scenario: Scenario, nodes: int) -> Scenario:
     return scenario._replace(snapshot=snapshot)
 
 
+def readings_of(evidence: Evidence, at: float) -> dict[str, Reading]:
+    """Return the counters that the machines would report with these states."""
+    readings = {}
+    for name, node in evidence.nodes.items():
+        root = root_namespace(node)
+        nics = {nic.name for nic in evidence.topology.by_name[name].interfaces}
+        devices = [each for each in root["devices"] if each["name"] in nics]
+        nic_bytes = {each["name"]: each["rx_bytes"] + each["tx_bytes"] for each in devices}
+        drops = sum(count for reason, count in root["drops"].items() if reason not in ROUTINE_DROPS)
+        readings[name] = Reading({"nic_bytes": nic_bytes, "drops": drops}, at)
+    return readings
+
+
 async def observe(cluster: podwire.Cluster, seconds: int = 4) -> Snapshot:
     """Measure the traffic as the live map does, but read the cluster's state only twice."""
     machines, reports = cluster._machines, dict[str, list["Conversation"]]()
 
     async def listen(name: str, control: str) -> None:
         async with NodeClient(control, machines.transport) as node:
-            async for found in node.traffic(0.5):
-                reports.setdefault(name, []).extend(found)
+            async for report in node.changes(0.5, 1):
+                reports.setdefault(name, []).extend(report["conversations"])
 
     traffic, evidence = Traffic(0), await evidence_of(cluster)
     async with asyncio.TaskGroup() as group:
@@ -100,10 +115,7 @@ async def observe(cluster: podwire.Cluster, seconds: int = 4) -> Snapshot:
             await asyncio.sleep(1)
             evidence = await evidence_of(cluster) if second == seconds else evidence
             traffic.update(
-                evidence,
-                reports,
-                second,
-                dict.fromkeys(evidence.nodes, second // seconds * seconds),
+                evidence, reports, second, readings_of(evidence, second // seconds * seconds)
             )
             reports.clear()
         for task in tasks:

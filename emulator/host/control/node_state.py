@@ -465,6 +465,26 @@ class Conversation(TypedDict):
     abandoned: int
 
 
+class Counters(TypedDict):
+    """The totals of a machine since it has started."""
+
+    # The bytes that each NIC has received and sent.
+    nic_bytes: dict[str, int]
+    # The packets that it has dropped for reasons that indicate a problem.
+    drops: int
+
+
+class NodeReport(TypedDict):
+    """What has happened on a machine since its previous report."""
+
+    # Whether its ``NodeState`` differs in more than counters and timers.
+    has_changed: bool
+    # Whether that state counts further dropped packets or failed calls.
+    has_failures: bool
+    conversations: list[Conversation]
+    counters: Counters
+
+
 class ForeignCni(TypedDict):
     """A CNI configuration that a node uses instead of the one that its pod network installs."""
 

@@ -139,6 +139,8 @@ class SupervisorStatus(TypedDict):
     """The supervisor's process."""
 
     pid: int
+    # The address of its control socket.
+    control: str
     # Only if a fault was ever injected: the seconds since the last one ended; 0 during one.
     last_fault_s: NotRequired[float]
 

@@ -19,7 +19,6 @@ from podwire.apps.browser.core.input_log import Input, Kind
 from podwire.cli.virtual_shell.commands import run_podwire
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.status import no_such_path
-from podwire.map.core.pace import RATIONED_SLOWDOWN, Rationing
 from podwire.map.objects import WatchedObjects
 from podwire.map.source import FrameSource
 from podwire.map.ui.actions import result_of
@@ -37,6 +36,9 @@ if TYPE_CHECKING:
     # Sends a message with a type and fields, for one request.
     Respond = Callable[..., None]
 
+# Python is slow in a browser: the API server is checked less often, and so are failing flows.
+API_CHECK_INTERVAL_S: Final = 3.2
+MAP_SLOWDOWN: Final = 8
 _INPUTS: Final = {"/podwire/actions": Kind.ACTION, "/podwire/probes": Kind.PROBE}
 
 
@@ -57,9 +59,9 @@ class MapRequests:
         self._name = name = machines.initial_status["name"]
         source = FrameSource(name, api, machines.status, machines.transport, clock, can_act=True)
         self._routes = MapRoutes(source, self._trace)
-        self._objects = WatchedObjects(api, slowdown=RATIONED_SLOWDOWN)
+        self._objects = WatchedObjects(api, fixed_interval_s=API_CHECK_INTERVAL_S)
         self.live = source.live
-        self.live.rationing = Rationing()
+        self.live.slowdown = MAP_SLOWDOWN
         self.live.shared_objects = self._objects
 
     async def run(self) -> None:

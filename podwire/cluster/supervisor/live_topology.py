@@ -68,7 +68,8 @@ class LiveTopology:
         self.claims: dict[str, tuple[int, ...]] = {}
         self.on_update: Callable[[], None] = lambda: None
         self._history: events.History | None = None
-        self._published = asyncio.Event()
+        # One for each waiting reader; in a browser, they run on different event loops.
+        self._readers: list[asyncio.Event] = []
 
     def current(self) -> Topology:
         """Return the value that a reader has after all events so far."""
@@ -81,7 +82,8 @@ class LiveTopology:
         self.fault_times.update()
         if self._history is not None:
             self._history.publish(self._observe())
-            self._published.set()
+            for published in self._readers:
+                published.set()
 
     async def set_floating(self, call: Call) -> None:
         """Record the addresses that a machine announces; the latest claim of an address wins."""
@@ -110,7 +112,12 @@ class LiveTopology:
 
         after = call.param("after", int, None)
         history = self._history = self._history or events.History(self._observe())
-        while not (found := history.since(after)):
-            self._published.clear()
-            await self._published.wait()
+        published = asyncio.Event()
+        self._readers.append(published)
+        try:
+            while not (found := history.since(after)):
+                published.clear()
+                await published.wait()
+        finally:
+            self._readers.remove(published)
         return {"version": history.version, "events": [*map(events.to_json, found)]}

@@ -79,7 +79,7 @@ def status_document(
         **range_fields(plan.spec),
         **open_field(plan.spec),
         "not_ready_after_s": plan.spec.timings.not_ready_after_s,
-        "supervisor": {"pid": os.getpid()},
+        "supervisor": {"pid": os.getpid(), "control": str(plan.socket("supervisor"))},
         **({} if lifetime is None else lifetime.status()),
         "etcd": etcd,
         "controlplane": {

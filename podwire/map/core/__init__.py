@@ -12,7 +12,7 @@ output is a *frame* (``frame``): the JSON that the viewer's page shows.  Everyth
     conversations, traffic  the nodes' packet counts, and the rates of flows
     effects                 the findings about pods that fail because of another fault
     last_known              the findings and subnets that outlast an outage
-    pace                    how often the cluster is polled
+    pace, schedule          when the cluster is polled
 
-Only ``events``, ``traffic`` and ``pace.Rationing`` keep state between polls.
+Only ``events``, ``traffic`` and ``schedule`` keep state between polls.
 """

@@ -50,7 +50,7 @@ class Observation:
     snapshot: Snapshot
     events: tuple[Event, ...] = ()
     timers: tuple[Timer, ...] = ()
-    # The time until the next poll.
+    # The time between two updates of the traffic.
     interval_s: float = 0.0
     # A sentence that says which part is out of date, or "".
     stale: str = ""

@@ -19,15 +19,14 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.steps import ROUTINE_DROPS
 from podwire.map.core.conversations import Counts, count_flows
-from podwire.map.core.snapshot import Flow, Load, NicLoad, root_namespace
+from podwire.map.core.snapshot import Flow, Load, NicLoad
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.diagnosis.core.model.evidence import Evidence
-    from podwire.emulator.host.control.node_state import Conversation, NodeState
+    from podwire.emulator.host.control.node_state import Conversation, Counters
     from podwire.map.core.conversations import FlowId
 
 # The time constant of the moving averages.
@@ -103,6 +102,13 @@ class _Meter:
         self.read_at = read_at
 
 
+class Reading(NamedTuple):
+    """A machine's counters, and the time at which they were read."""
+
+    counters: Counters
+    at: float
+
+
 class _Wait(NamedTuple):
     """The times of a client's first and last request since it got a reply."""
 
@@ -122,6 +128,8 @@ class Traffic:
 
     def __init__(self, now: float) -> None:
         self._updated_at = now
+        # Whether the last update has counted packets of a flow.
+        self.has_packets = False
         self._flows: dict[FlowId, _Rates] = {}
         self._waits: dict[FlowId, _Wait] = {}
         self._failures: dict[FlowId, _Failure] = {}
@@ -134,23 +142,21 @@ class Traffic:
         evidence: Evidence,
         reports: Mapping[str, Iterable[Conversation]],
         now: float,
-        read_at: Mapping[str, float] | None = None,
+        readings: Mapping[str, Reading] | None = None,
     ) -> None:
-        """Add what each machine has reported since the last call.
-
-        ``read_at`` has the times at which the machines' counters were read, if not ``now``.
-        """
+        """Add what each machine has reported since the last call, and its newest counters."""
         elapsed_s = max(now - self._updated_at, _MIN_ELAPSED_S)
         self._updated_at = now
         counts: dict[FlowId, Counts] = {}
         if any(reports.values()):
             counts = count_flows(evidence, reports, known=self._flows)
+        self.has_packets = bool(counts)
         self._update_flows(counts, elapsed_s)
         self._update_failures(counts, now)
         self._update_waits(counts, now)
-        self._update_machines(evidence, now, read_at or {})
+        self._update_machines(readings or {})
         if evidence.topology.is_routed:
-            self._update_nics(evidence)
+            self._update_nics(readings or {})
 
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
@@ -217,24 +223,19 @@ class Traffic:
         for flow_id in self._waits.keys() - self._flows.keys():
             del self._waits[flow_id]
 
-    def _update_machines(
-        self, evidence: Evidence, now: float, read_at: Mapping[str, float]
-    ) -> None:
-        """Read the meters of the machines that responded, and forget those of the others."""
+    def _update_machines(self, readings: Mapping[str, Reading]) -> None:
+        """Read the meters of the machines that respond, and forget those of the others."""
         previous, self._machines = self._machines, {}
-        for name, node in evidence.nodes.items():
-            total_bytes = sum(_nic_bytes(name, node, evidence).values())
-            total_drops = _dropped_packets(node)
-            at = read_at.get(name, now)
-            meter = previous.get(name) or _Meter(total_bytes, total_drops, at)
-            meter.record(total_bytes, total_drops, at)
+        for name, (counters, at) in readings.items():
+            total_bytes = sum(counters["nic_bytes"].values())
+            meter = previous.get(name) or _Meter(total_bytes, counters["drops"], at)
+            meter.record(total_bytes, counters["drops"], at)
             self._machines[name] = meter
 
-    def _update_nics(self, evidence: Evidence) -> None:
+    def _update_nics(self, readings: Mapping[str, Reading]) -> None:
         previous, self._nics = self._nics, {}
-        for name, node in evidence.nodes.items():
-            at = self._machines[name].read_at
-            for nic, total_bytes in _nic_bytes(name, node, evidence).items():
+        for name, (counters, at) in readings.items():
+            for nic, total_bytes in counters["nic_bytes"].items():
                 meter = previous.get((name, nic)) or _Meter(total_bytes, total_drops=0, read_at=at)
                 meter.record(total_bytes, total_drops=0, read_at=at)
                 self._nics[name, nic] = meter
@@ -248,22 +249,3 @@ def _rounded(rate: float) -> float:
 def _expects_replies(flow_id: FlowId) -> bool:
     """Return whether a flow's server should reply; UDP other than DNS may well be one-way."""
     return flow_id.protocol != "udp" or flow_id.port == _DNS_PORT
-
-
-def _nic_bytes(name: str, node: NodeState, evidence: Evidence) -> dict[str, int]:
-    """Return the bytes that each NIC of a machine has received and sent."""
-    machine = evidence.topology.by_name.get(name)
-    if machine is None:
-        return {}
-    nics = {nic.name for nic in machine.interfaces}
-    totals = {}
-    for device in root_namespace(node)["devices"]:
-        if device["name"] in nics:
-            totals[device["name"]] = device["rx_bytes"] + device["tx_bytes"]
-    return totals
-
-
-def _dropped_packets(node: NodeState) -> int:
-    """Return how many packets a machine has dropped for reasons that indicate a problem."""
-    drops = root_namespace(node)["drops"]
-    return sum(count for reason, count in drops.items() if reason not in ROUTINE_DROPS)

@@ -17,6 +17,7 @@ from podwire.map.core.scene.markup import markup
 from podwire.map.core.snapshot import LAYERS, Snapshot, View
 from podwire.map.core.traffic import Traffic
 from tests.support.cluster.diagnosis import evidence_of, sh
+from tests.support.map_scenarios import readings_of
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -45,12 +46,12 @@ async def test_a_probe_follows_its_links_and_a_failed_one_shows(podwire_cluster:
         assert "BGP · 3 ASes · 4 of 4 sessions up" in document(traced, snapshot, "")
 
     traffic = Traffic(0)
-    traffic.update(snapshot.evidence, {}, 1)
+    traffic.update(snapshot.evidence, {}, 1, readings_of(snapshot.evidence, 1))
     await sh(cluster, "tor-0", "ip link set eth1 down")
     await asyncio.sleep(1)
     await sh(cluster, "node-0", "ping -c 20 -i 0.01 -s 1400 172.20.1.11")
     evidence = await evidence_of(cluster)
-    traffic.update(evidence, {}, 2)
+    traffic.update(evidence, {}, 2, readings_of(evidence, 2))
     snapshot = Snapshot(evidence, nic_loads=traffic.nic_loads())
     picture = ET.fromstring(markup(draw(snapshot, ALL)))
     (failed,) = picture.iterfind(".//*[@data-state='bad']")

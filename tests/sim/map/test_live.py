@@ -117,7 +117,7 @@ def test_a_fault_that_only_a_flow_meets_appears_and_ends():
 
 
 def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(monkeypatch):
-    meter = traffic._Meter
+    meter = traffic.Meter
 
     def hooks(kernel):
         waking = [each for each in kernel.watchers if each.__qualname__ == "Event.set"]
@@ -128,7 +128,7 @@ def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(mo
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
             live, kernels = map_of(cluster), set()
             # The nodes' kernels are in this process.
-            monkeypatch.setattr(traffic, "_Meter", lambda k, c: kernels.add(k) or meter(k, c))
+            monkeypatch.setattr(traffic, "Meter", lambda k, c: kernels.add(k) or meter(k, c))
             async with contextlib.aclosing(live.frames(View())) as frames:
                 await anext(frames)
                 for mtu in (1400, 1300):
@@ -219,10 +219,10 @@ def test_silent_components_delay_nothing_and_their_timers_are_shown():
     podwire.run(main, time="virtual")
 
 
-def test_in_a_large_cluster_only_a_node_that_changes_is_read_and_within_a_second(monkeypatch):
-    monkeypatch.setattr(pace, "MAX_COMPLETE_MACHINES", 0)
-    monkeypatch.setattr(pace, "MIN_INTERVAL_S", 30)
-    monkeypatch.setattr(pace, "MIN_SWEEP_S", 1000)
+def test_only_a_node_that_changes_is_read_and_within_a_second(monkeypatch):
+    monkeypatch.setattr(pace, "MAX_FOLLOWED_MACHINES", 0)
+    monkeypatch.setattr(pace, "MIN_RECHECK_S", 1000)
+    monkeypatch.setattr(pace, "MAX_RECHECK_S", 1000)
     inspect, read = inspection.inspect, []
     monkeypatch.setattr(
         inspection, "inspect", lambda n, *a, **k: read.append(n) or inspect(n, *a, **k)
@@ -239,7 +239,6 @@ def test_in_a_large_cluster_only_a_node_that_changes_is_read_and_within_a_second
             await set_scene(cluster)
             async with watching(cluster, "service/default/web") as frame:
                 await asyncio.sleep(15)
-                assert (frame["interval_s"], frame["findings"]) == (30, [])
                 assert frame["full_check"].startswith("podwire diagnose --name ")
                 assert [row[::2] for row in table(frame, "Endpoints")] == [["w1", "Ready"]]
                 for fault, repair in faults.items():

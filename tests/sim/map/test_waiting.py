@@ -7,10 +7,7 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
 import podwire
-from podwire.map.core import pace
 from podwire.map.source import FrameSource
 from tests.support.cluster.diagnosis import set_scene
 from tests.support.late_machines import LateMachines
@@ -56,12 +53,6 @@ async def viewing(*late_names: str) -> AsyncIterator[Viewer]:
             for task in tasks:
                 task.cancel()
         await source.live.aclose()
-
-
-@pytest.fixture(params=["small", "large"], autouse=True)
-def size(request, monkeypatch):
-    if request.param == "large":
-        monkeypatch.setattr(pace, "MAX_COMPLETE_MACHINES", 0)
 
 
 def test_most_machines_being_late_is_one_finding():

@@ -20,7 +20,6 @@ from podwire.emulator.net.topology import (
     Topology,
     mac_of,
 )
-from podwire.map.core import pace
 from podwire.map.core.events import MAX_ALIKE, EventLog
 from podwire.map.core.frame import Observation, frame_of
 from podwire.map.core.query import parse_view
@@ -98,23 +97,6 @@ def test_what_does_not_exist_has_no_details(selected):
 def test_long_tables_are_marked_as_truncated():
     frame = frame_of(Observation("lab", snapshot_of(50)), View(selected="segment/lan"))
     assert frame["details"]["tables"][-1]["title"] == "Machines (first 40 of 50)"
-
-
-@pytest.mark.parametrize(("count", "cost_s"), [(3, 0), (30, 0), (300, 0), (3, 1)])
-def test_polls_take_a_bounded_share_of_the_time(count, cost_s):
-    interval_s = pace.interval_s(count, cost_s)
-    all_read_s = pace.sweep_s(count) if count > pace.MAX_COMPLETE_MACHINES else interval_s
-    assert max(pace.responses_s(count) / all_read_s, cost_s / interval_s) <= 1.1 * pace.CPU_SHARE
-
-
-def test_constant_changes_take_a_bounded_share_of_the_time_but_the_first_ones_do_not_wait():
-    allowed, now, starts = 0.0, 100.0, []
-    for _ in range(200):
-        starts.append(now)
-        allowed = pace.next_early_poll(allowed, now, 1.0)
-        now = max(now + 1.0, allowed)
-    assert starts[:4] == [100, 101, 102, 103]
-    assert 200 / (now - 100) <= 1.1 * pace.CHANGES_SHARE
 
 
 @pytest.mark.parametrize("sizes", [[15, 45], [7] * 10, [3] * 25, [1] * 9 + [200]])

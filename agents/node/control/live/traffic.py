@@ -1,8 +1,9 @@
-"""Counts a node's traffic by conversation while a map is open: ``NodeClient.traffic``."""
+"""Counts a node's traffic by conversation while a map is open: ``NodeReport``."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Final
 
@@ -21,7 +22,7 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
+    from collections.abc import Generator, Iterator
 
     from podwire.agents.pod_network.node_config import NodeConfig
     from podwire.emulator.host.control.node_state import Conversation
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 MAX_CONVERSATIONS: Final = 256
 # Of a larger conntrack table, the oldest and the newest entries are read.
 MAX_CONNECTIONS: Final = 8192
-MIN_INTERVAL_S: Final = 0.1
 # A server that only receives closes its end within this time after the client.
 CLOSE_WITHIN_S: Final = 2.0
 _PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp"}
@@ -42,26 +42,24 @@ _PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp"}
 _Key = tuple[int, ...]
 
 
-async def reports(
-    kernel: Kernel, config: NodeConfig, interval_s: float
-) -> AsyncGenerator[list[Conversation]]:
-    """Yield the traffic of each interval that has any; the hooks exist only meanwhile."""
+@contextlib.contextmanager
+def metering(kernel: Kernel, config: NodeConfig) -> Generator[Meter]:
+    """Count the node's traffic; the hooks exist only meanwhile."""
     kernel.expose(kernel.root)
-    meter = _Meter(kernel, config)
+    meter = Meter(kernel, config)
     listeners = kernel.root.netfilter.conntrack.listeners
     listeners.append(meter.on_connection)
     kernel.drop_listeners.append(meter.on_drop)
     try:
-        while True:
-            await asyncio.sleep(max(interval_s, MIN_INTERVAL_S))
-            if found := meter.take():
-                yield found
+        yield meter
     finally:
         listeners.remove(meter.on_connection)
         kernel.drop_listeners.remove(meter.on_drop)
 
 
-class _Meter:
+class Meter:
+    """Adds up the packets of conntrack's entries and the drops, by conversation."""
+
     def __init__(self, kernel: Kernel, config: NodeConfig) -> None:
         self._kernel, self._root = kernel, kernel.root
         self._machines = config.topology.by_address.keys()

@@ -106,13 +106,18 @@ def count_sessions(sessions: Sequence[Session]) -> dict[str, list[int]]:
     return counts
 
 
+def is_overdue(session: Session) -> bool:
+    """Return whether a peer has missed a keepalive."""
+    silent_s = session["silent_for_s"]
+    return silent_s > _OVERDUE * (silent_s + session["expires_in_s"])
+
+
 def notable_sessions(sessions: Sequence[Session]) -> list[Session]:
     """Leave out the healthy sessions beyond ``MAX_BRIEF_SESSIONS``."""
     healthy: dict[str, int] = {}
     kept = []
     for each in sessions:
-        silent_s = each["silent_for_s"]
-        if each["up"] and silent_s <= _OVERDUE * (silent_s + each["expires_in_s"]):
+        if each["up"] and not is_overdue(each):
             count = healthy[each["protocol"]] = healthy.get(each["protocol"], 0) + 1
             if count > MAX_BRIEF_SESSIONS:
                 continue

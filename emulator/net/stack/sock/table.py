@@ -507,6 +507,11 @@ class SocketTable(PassiveOpen, LocalDelivery):
         counts["IcmpMsgOutType8"] = self._ping.sent
         return counts
 
+    def listening(self) -> list[Endpoint]:
+        """The addresses of the TCP listeners and the unconnected UDP sockets."""
+        found = [listener.local for listener in self._listeners.values()]
+        return found + [sock.local for sock in self._udp.all() if not sock.remote]
+
     def sockets(self) -> tuple[SocketInfo, ...]:
         """Every socket: UDP by port, TCP listeners, then connections in order of creation."""
         rows = [
