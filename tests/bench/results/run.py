@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from tests.bench import costs
+from tests.bench.features import table as features
 from tests.bench.results import page, readme, starts, traffic, workloads
 from tests.bench.results.setup import TRIAL, Setup, Sizes
 from tests.bench.rows import machine, table_without
@@ -48,8 +49,9 @@ def _topic(name: str, setup: Setup) -> Iterator[str]:
 
 
 def all_sections() -> dict[str, Section]:
-    """Return the sections by name, including one for each topic of ``tests.bench.costs``."""
-    return SECTIONS | {f"costs.{name}": functools.partial(_topic, name) for name in costs.topics()}
+    """Return the sections by name, including those that have no sizes for a trial."""
+    topics = {f"costs.{name}": functools.partial(_topic, name) for name in costs.topics()}
+    return SECTIONS | {"features": lambda setup: features.lines(setup.working)} | topics
 
 
 @contextlib.contextmanager
@@ -109,7 +111,7 @@ def _options(arguments: Sequence[str], known: Sequence[str]) -> argparse.Namespa
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=", ".join(known))
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--write", action="store_true", help=f"update {PAGE} and the README")
-    mode.add_argument("--trial", action="store_true", help="tiny sizes, and no costs.* by default")
+    mode.add_argument("--trial", action="store_true", help="tiny sizes, where a section has them")
     parser.add_argument("--pure", action="store_true", help="do not compile the packet path")
     parser.add_argument("--minutes", type=float, help="fail the sections that would take longer")
     options = parser.parse_args(arguments)
