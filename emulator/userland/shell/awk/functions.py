@@ -158,7 +158,7 @@ async def _close(machine: Machine, arguments: Sequence[Expression]) -> Value:
 
 
 async def _fflush(machine: Machine, arguments: Sequence[Expression]) -> Value:
-    await machine.ctx.stdout.drain()
+    await machine.streams.output.drain()
     return 0.0
 
 

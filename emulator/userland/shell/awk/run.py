@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.awk import tree
 from podwire.emulator.userland.shell.awk.functions import call_builtin, expression_of
 from podwire.emulator.userland.shell.awk.record import Record
-from podwire.emulator.userland.shell.awk.streams import Records, Streams, name_of
+from podwire.emulator.userland.shell.awk.streams import Records, Streams, name_of, read_once
 from podwire.emulator.userland.shell.awk.values import (
     ORDERS,
     UNSET,
@@ -66,6 +66,7 @@ class Machine:
     def __init__(self, ctx: ShellContext, program: Program, operands: Sequence[str]) -> None:
         self.ctx = ctx
         self.streams = Streams(ctx)
+        self._out = self.streams.output
         self.record = Record()
         self.random = ctx.rng.random
         self._program = program
@@ -78,7 +79,6 @@ class Machine:
         }  # fmt: skip
         self._locals: dict[str, Value | Array | _Untyped] = {}
         self._calls = 0
-        self._steps = 0
         self._operand = 1
         self._has_file = False
         self._input: Records | None = None
@@ -95,7 +95,7 @@ class Machine:
                 if program.rules or program.end:
                     while await self._next_record():
                         await self._apply_rules()
-                        await self.ctx.stdout.drain()
+                        await self._out.step()
             except _JumpError as jump:
                 self._end(jump)
             await self._execute_end()
@@ -121,7 +121,7 @@ class Machine:
                 if not await self._matches(index, rule):
                     continue
                 if rule.action is None:
-                    self.ctx.out(to_text(self._field(0)) + self.text("ORS"))
+                    self._out.write(to_text(self._field(0)) + self.text("ORS"))
                 else:
                     await self._execute(rule.action)
         except _JumpError as jump:
@@ -180,24 +180,20 @@ class Machine:
             self._has_file = True
             self._globals["FILENAME"], self._globals["FNR"] = name, 0.0
             if name == "-":
-                self._input = Records(self.ctx.read)
+                self._input = Records(self.streams.read_stdin)
                 return True
             try:
-                data = [self.ctx.files.read(self.ctx.path(name))]
+                data = self.ctx.files.read(self.ctx.path(name))
             except OSError as error:
                 self.ctx.err(f"awk: {name}: {os_error_text(error)}\n")
                 self._status = 2
                 continue
-
-            async def read(data: list[bytes] = data) -> bytes:
-                return data.pop() if data else b""
-
-            self._input = Records(read)
+            self._input = Records(read_once(data))
             return True
         if self._has_file:
             return False
         self._has_file = True
-        self._input = Records(self.ctx.read)
+        self._input = Records(self.streams.read_stdin)
         return True
 
     # Variables
@@ -405,7 +401,7 @@ class Machine:
         before, self._locals = self._locals, scope
         self._calls += 1
         try:
-            await self._pause()
+            await self._out.step()
             if self._calls % _STACK:
                 await self._execute(function.body)
             else:
@@ -427,12 +423,6 @@ class Machine:
         return _Untyped(scope, node.name) if isinstance(found, Unset | _Untyped) else found
 
     # Statements
-
-    async def _pause(self) -> None:
-        """Let other tasks of the node run from time to time."""
-        self._steps += 1
-        if self._steps % 50 == 0:
-            await asyncio.sleep(0)
 
     async def _execute(self, node: Statement) -> None:
         match node:
@@ -473,7 +463,7 @@ class Machine:
                 await self._execute(node.step)
 
     async def _ends_loop(self, body: Statement) -> bool:
-        await self._pause()
+        await self._out.step()
         try:
             await self._execute(body)
         except _JumpError as jump:
@@ -493,6 +483,6 @@ class Machine:
             shown = [to_text(value, form) for value in values or [self._field(0)]]
             text = self.text("OFS").join(shown) + self.text("ORS")
         if node.target is None:
-            self.ctx.out(text)
+            self._out.write(text)
         else:
             self.streams.write(node.mode, name_of(await self.value(node.target)), text)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import re
 from dataclasses import replace
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.shell.awk.values import to_text
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.regex import compile_posix
 from podwire.emulator.userland.shell.run import run_command
@@ -63,6 +65,7 @@ class Records:
                 raise UsageError(f"a record of more than {MAX_RECORD_CHARS} characters")
 
 
+@lru_cache(32)
 def _separator(text: str) -> Pattern:
     if not text:
         return Pattern(r"\n\n+")
@@ -76,11 +79,17 @@ class Streams:
 
     def __init__(self, ctx: ShellContext) -> None:
         self._ctx = ctx
+        self.output = BatchedOutput(ctx.stdout)
         self._inputs: dict[tuple[str, str], Records] = {}
         # Texts for commands, which run when they are closed, and the names of files.
         self._commands: dict[str, list[str]] = {}
         self._files: dict[str, None] = {}
         self._waiting = 0
+
+    async def read_stdin(self) -> bytes:
+        """The next bytes of standard input; the output so far does not wait for them."""
+        await self.output.drain()
+        return await self._ctx.read()
 
     async def read(self, mode: str, name: str, separator: str) -> str | None:
         """The next record of a file (``<``) or of a command's output (``|``)."""
@@ -92,11 +101,11 @@ class Streams:
                 await self.run(name, stdout=buffer)
                 data = bytes(buffer.data)
             elif name in ("-", "/dev/stdin"):
-                self._inputs[mode, name] = Records(self._ctx.read)
+                self._inputs[mode, name] = Records(self.read_stdin)
                 return await self._inputs[mode, name].next(separator)
             else:
                 data = self._ctx.files.read(self._ctx.path(name))
-            records = self._inputs[mode, name] = Records(_once(data))
+            records = self._inputs[mode, name] = Records(read_once(data))
         return await records.next(separator)
 
     def write(self, mode: str, name: str, text: str) -> None:
@@ -109,7 +118,7 @@ class Streams:
             if self._waiting > MAX_WAITING_CHARS:
                 raise UsageError(f"more than {MAX_WAITING_CHARS} characters queued for commands")
         elif name in ("/dev/stdout", "-"):
-            self._ctx.out(text)
+            self.output.write(text)
         elif name == "/dev/stderr":
             self._ctx.err(text)
         else:
@@ -143,7 +152,7 @@ class Streams:
 
     async def run(self, command: str, *, text: str = "", stdout: Buffer | None = None) -> int:
         """Run a command of the shell."""
-        await self._ctx.stdout.drain()
+        await self.output.drain()
         reader = self._ctx.stdin
         if text:
             reader = asyncio.StreamReader()
@@ -157,7 +166,7 @@ class Streams:
             raise UsageError(f"more than {MAX_STREAMS} open files")
 
 
-def _once(data: bytes) -> Callable[[], Awaitable[bytes]]:
+def read_once(data: bytes) -> Callable[[], Awaitable[bytes]]:
     """A reader of these bytes."""
     parts = [data]
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Buffer, os_error_text
 from podwire.emulator.userland.shell.input import read_input
 
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from podwire.emulator.base.patterns import Pattern
-    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.shell.sed.parse import Address, Command, Substitution
 
@@ -49,13 +48,14 @@ class _Lines:
         return self._next is None
 
 
-async def _lines(ctx: ShellContext, names: Sequence[str]) -> AsyncIterator[str]:
+async def _lines(ctx: ShellContext, names: Sequence[str], out: BatchedOutput) -> AsyncIterator[str]:
     rest = b""
     async for data in read_input(ctx, names, "sed"):
         parts = (rest + data).split(b"\n")
         rest = parts.pop()
         for line in parts:
             yield line.decode("utf-8", "surrogateescape") + "\n"
+        await out.drain()
     if rest:
         yield rest.decode("utf-8", "surrogateescape")
 
@@ -67,7 +67,7 @@ class Editor:
         self._ctx = ctx
         self._commands = commands
         self._is_quiet = is_quiet
-        self._out: ByteSink = ctx.stdout
+        self._out = BatchedOutput(ctx.stdout)
         self._pattern = ""
         self._hold = ""
         self._end = "\n"
@@ -81,11 +81,11 @@ class Editor:
         self._has_last = any(
             address.is_last for command in commands for address in command.addresses
         )
-        self._lines = _Lines(_lines(ctx, ()), reads_ahead=False)
+        self._lines = _Lines(_lines(ctx, (), self._out), reads_ahead=False)
 
     async def edit_input(self, names: Sequence[str]) -> int:
         """Print the edited lines of all files; returns the exit status."""
-        self._lines = _Lines(_lines(self._ctx, names), reads_ahead=self._has_last)
+        self._lines = _Lines(_lines(self._ctx, names, self._out), reads_ahead=self._has_last)
         await self._run()
         missing = 1 if self._ctx.style == "busybox" else 2
         return max(self._status, 0) or (missing if self._ctx.status else 0)
@@ -104,9 +104,9 @@ class Editor:
                 status = 1
                 continue
             buffer = Buffer(limit=MAX_SPACE_CHARS)
-            self._out, self._status = buffer, -1
+            self._out, self._status = BatchedOutput(buffer), -1
             self._open.clear()
-            self._lines = _Lines(_lines(self._ctx, [name]), reads_ahead=self._has_last)
+            self._lines = _Lines(_lines(self._ctx, [name], self._out), reads_ahead=self._has_last)
             try:
                 await self._run()
             except BrokenPipeError:
@@ -119,8 +119,8 @@ class Editor:
     async def _run(self) -> None:
         while self._status < 0 and await self._next_line():
             await self._cycle()
-            await self._out.drain()
-            await asyncio.sleep(0)
+            await self._out.step()
+        await self._out.drain()
 
     async def _next_line(self) -> bool:
         line = await self._lines.take()
@@ -131,7 +131,7 @@ class Editor:
         return True
 
     def _print(self, text: str, end: str = "\n") -> None:
-        self._out.write((text + end).encode("utf-8", "surrogateescape"))
+        self._out.write(text + end)
 
     def _finish_cycle(self, *, prints: bool = True) -> None:
         if prints and not self._is_quiet:
@@ -145,7 +145,7 @@ class Editor:
     async def _cycle(self) -> None:
         """Run all commands on the pattern space."""
         self._has_replaced = False
-        at, steps = 0, 0
+        at = 0
         while at < len(self._commands):
             command = self._commands[at]
             at += 1
@@ -153,10 +153,7 @@ class Editor:
                 if command.name == "{":
                     at = command.target
                 continue
-            steps += 1
-            if steps % 100 == 0:
-                # A script can jump back for ever.
-                await asyncio.sleep(0)
+            await self._out.step()  # a script can jump back for ever
             match command.name:
                 case "b":
                     at = command.target
