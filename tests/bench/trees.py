@@ -18,7 +18,6 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-FIRST_RELEASE: Final = "115fec1"
 # For the largest cluster on a machine that has other work as well.
 WITHIN_S: Final = 900.0
 LAUNCHER: Final = (sys.executable, "-I", "-S", str(Path(__file__).with_name("launcher.py")))

@@ -33,6 +33,12 @@ def _measure(version: Tree, names: Sequence[str]) -> Iterator[tuple[str, list[fl
         names = names[len(costs) + 1 :]
 
 
+def _peer_work(name: str) -> object:
+    feature = FEATURES[name]
+    peer = feature.peer
+    return peer.job or feature.job, peer.stage or feature.stage, peer.only_commands, feature.size
+
+
 def _line(name: str, costs: Sequence[float], peer_costs: Sequence[float]) -> str:
     feature = FEATURES[name]
     cells = f"`{name}`", feature.what, f"{feature.size:,}"
@@ -47,11 +53,15 @@ def _line(name: str, costs: Sequence[float], peer_costs: Sequence[float]) -> str
 
 def lines(version: Tree, names: Sequence[str] = tuple(FEATURES)) -> Iterator[str]:
     """Measure rows, and yield the lines of their table."""
+    # Rows whose peers do the same work share one measurement.
+    first_with: dict[object, str] = {}
+    peer_jobs = {
+        name: first_with.setdefault(_peer_work(name), name + worker.PEER) for name in names
+    }
     jobs: dict[Stage, list[str]] = {}
-    for name in names:
-        for job in (name, name + worker.PEER):
-            jobs.setdefault(worker.stage_of(job), []).append(job)
+    for job in dict.fromkeys(job for pair in peer_jobs.items() for job in pair):
+        jobs.setdefault(worker.stage_of(job), []).append(job)
     costs = dict(found for of_stage in jobs.values() for found in _measure(version, of_stage))
     yield header("Row", "Work", "Size", "CPU time", "At 10 × the size", "Growth", "Ratio")
-    for name in names:
-        yield _line(name, costs.get(name, ()), costs.get(name + worker.PEER, ()))
+    for name, peer_job in peer_jobs.items():
+        yield _line(name, costs.get(name, ()), costs.get(peer_job, ()))

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import podwire
+from podwire.emulator.host.linux import calls
 from tests.bench.features.growth import FACTOR
 from tests.bench.features.model import Bench
 from tests.bench.features.rows import FEATURES
-from tests.support.cpu_time import adopt_orphans
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -61,7 +61,8 @@ async def _measure(bench: Bench, results: Path, names: Sequence[str]) -> None:
 
 def main(results: str, *names: str) -> None:
     """Measure the jobs in their order."""
-    adopt_orphans()
+    # Processes that detach themselves become children of this one, so that their time counts.
+    calls.prctl(calls.PR_SET_CHILD_SUBREAPER, 1)
     with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
         bench = Bench(Path(folder))
         podwire.run(lambda: _measure(bench, Path(results), names), time=stage_of(names[0]).time)
