@@ -1,4 +1,4 @@
-"""The standard output of tools that run a program for each line, such as sed and awk.
+"""The standard output of tools that work line by line, such as grep, sed and awk.
 
 Draining it for each line would cost a turn of the event loop, or a message to ``kubectl exec``,
 which is more than most lines need.  So it is drained in batches, and before the tool waits.

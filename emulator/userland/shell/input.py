@@ -11,6 +11,7 @@ from podwire.emulator.userland.shell.context import os_error_text, whole_number
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from podwire.emulator.userland.shell.batched_output import BatchedOutput
     from podwire.emulator.userland.shell.context import ShellContext
 
 # Bytes of a file that are read at a time.
@@ -109,10 +110,12 @@ class FileReader(asyncio.StreamReader):
             size *= 8
 
 
-async def input_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> AsyncIterator[str]:
+async def input_lines(
+    ctx: ShellContext, names: Sequence[str], tool: str, out: BatchedOutput | None = None
+) -> AsyncIterator[str]:
     """Yield the lines of the input, without line ends, as soon as they arrive.
 
-    A line of more than MAX_LINE_BYTES comes in parts.
+    A line of more than MAX_LINE_BYTES comes in parts.  ``out`` is drained before each wait.
     """
     rest = b""
     async for data in read_input(ctx, names, tool):
@@ -122,6 +125,8 @@ async def input_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> Asy
         if len(rest) > MAX_LINE_BYTES:
             yield rest.decode("utf-8", "replace")
             rest = b""
+        if out is not None:
+            await out.drain()
     if rest:
         yield rest.decode("utf-8", "replace")
 

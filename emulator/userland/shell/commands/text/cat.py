@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import input_lines, read_input
 from podwire.emulator.userland.shell.options import Syntax
@@ -24,7 +25,8 @@ async def cat(ctx: ShellContext, argv: list[str]) -> int:
             await ctx.stdout.drain()
         return ctx.status
     number, was_empty = 0, False
-    async for line in input_lines(ctx, names, "cat"):
+    out = BatchedOutput(ctx.stdout)
+    async for line in input_lines(ctx, names, "cat", out):
         if "s" in flags and was_empty and not line:
             continue
         was_empty = not line
@@ -35,8 +37,8 @@ async def cat(ctx: ShellContext, argv: list[str]) -> int:
         text = line.replace("\t", "^I") if flags & {"A", "t", "T"} else line
         if flags & {"A", "v", "e", "t"}:
             text = "".join(_visible(each) for each in text)
-        ctx.out(f"{head}{text}{'$' if flags & {'A', 'e', 'E'} else ''}\n")
-        await ctx.stdout.drain()
+        out.write(f"{head}{text}{'$' if flags & {'A', 'e', 'E'} else ''}\n")
+        await out.step()
     return ctx.status
 
 

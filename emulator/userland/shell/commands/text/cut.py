@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import input_lines
 from podwire.emulator.userland.shell.options import Syntax
@@ -56,15 +57,16 @@ async def cut(ctx: ShellContext, argv: list[str]) -> int:
     if len(delimiter) != 1:
         raise UsageError("the delimiter must be a single character")
     ranges = _ranges(chosen)
-    async for line in input_lines(ctx, names, "cut"):
+    out = BatchedOutput(ctx.stdout)
+    async for line in input_lines(ctx, names, "cut", out):
         if kind != "f":
-            ctx.out("".join(_chosen(line, ranges)) + "\n")
+            out.write("".join(_chosen(line, ranges)) + "\n")
         elif delimiter in line:
             fields = _chosen(line.split(delimiter), ranges)
-            ctx.out((delimiter if output is None else output).join(fields) + "\n")
+            out.write((delimiter if output is None else output).join(fields) + "\n")
         elif not only_delimited:
-            ctx.out(line + "\n")
-        await ctx.stdout.drain()
+            out.write(line + "\n")
+        await out.step()
     return ctx.status
 
 

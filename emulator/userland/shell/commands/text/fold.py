@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.input import all_lines, input_lines
 from podwire.emulator.userland.shell.options import OptionError, Syntax
@@ -29,14 +30,15 @@ async def fold(ctx: ShellContext, argv: list[str]) -> int:
     if not width:
         ctx.err(f"fold: invalid number of columns: '{options.get('w')}'\n")
         return 1
-    async for line in input_lines(ctx, names, "fold"):
+    out = BatchedOutput(ctx.stdout)
+    async for line in input_lines(ctx, names, "fold", out):
         rest = line
         while len(rest) > width:
             blank = rest.rfind(" ", 0, width) + 1 if "s" in options else 0
-            ctx.out(rest[: blank or width] + "\n")
+            out.write(rest[: blank or width] + "\n")
             rest = rest[blank or width :]
-        ctx.out(rest + "\n")
-        await ctx.stdout.drain()
+        out.write(rest + "\n")
+        await out.step()
     return ctx.status
 
 

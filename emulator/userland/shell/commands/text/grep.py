@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
@@ -135,12 +136,13 @@ async def _search(
     lists = bool(flags & {"l", "L", "q"})
     matched = number = last_shown = 0
     earlier: deque[tuple[int, str]] = deque(maxlen=options.before)
+    out = BatchedOutput(ctx.stdout)
 
     def show(at: int, text: str, mark: str) -> None:
         start = f"{prefix}{mark}" if prefix else ""
-        ctx.out(f"{start}{f'{at}{mark}' if 'n' in flags else ''}{text}\n")
+        out.write(f"{start}{f'{at}{mark}' if 'n' in flags else ''}{text}\n")
 
-    async for line in input_lines(ctx, [name], "grep"):
+    async for line in input_lines(ctx, [name], "grep", out):
         number += 1
         if matched == options.most:
             # Only the context after the last match is left.
@@ -165,7 +167,7 @@ async def _search(
                 and last_shown
                 and first > last_shown + options.after + 1
             ):
-                ctx.out("--\n")
+                out.write("--\n")
             for at, text in earlier:
                 show(at, text, "-")
             earlier.clear()
@@ -175,14 +177,14 @@ async def _search(
                         show(number, each[0], ":")
             else:
                 show(number, line, ":")
-            await ctx.stdout.drain()
+            await out.step()
         last_shown = number
         if matched == options.most and ("c" in flags or not options.after):
             break
     if "c" in flags and not lists:
-        ctx.out(f"{prefix}{':' if prefix else ''}{matched}\n")
+        out.write(f"{prefix}{':' if prefix else ''}{matched}\n")
     elif ("l" in flags and matched) or ("L" in flags and not matched):
-        ctx.out(f"{'(standard input)' if name == '-' else name}\n")
+        out.write(f"{'(standard input)' if name == '-' else name}\n")
     return matched > 0
 
 

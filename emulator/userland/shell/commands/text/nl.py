@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.input import input_lines
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
@@ -27,13 +28,14 @@ async def nl(ctx: ShellContext, argv: list[str]) -> int:
     width, number, step = (whole_number(values[letter]) for letter in "wvi")
     if width is None or number is None or step is None or width > 1000:
         raise UsageError("invalid number")
-    async for line in input_lines(ctx, names, "nl"):
+    out = BatchedOutput(ctx.stdout)
+    async for line in input_lines(ctx, names, "nl", out):
         if values["b"] == "a" or (values["b"] == "t" and line):
-            ctx.out(f"{number:{width}d}{values['s']}{line}\n")
+            out.write(f"{number:{width}d}{values['s']}{line}\n")
             number += step
         else:
-            ctx.out(f"{' ' * (width + len(values['s']))}{line}\n")
-        await ctx.stdout.drain()
+            out.write(f"{' ' * (width + len(values['s']))}{line}\n")
+        await out.step()
     return ctx.status
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.shell.batched_output import BatchedOutput
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import all_lines, input_lines
 from podwire.emulator.userland.shell.options import Syntax
@@ -21,9 +22,10 @@ async def rev(ctx: ShellContext, argv: list[str]) -> int:
         lines = await all_lines(ctx, names, "tac")
         ctx.out("".join(f"{line}\n" for line in reversed(lines)))
         return ctx.status
-    async for line in input_lines(ctx, names, "rev"):
-        ctx.out(line[::-1] + "\n")
-        await ctx.stdout.drain()
+    out = BatchedOutput(ctx.stdout)
+    async for line in input_lines(ctx, names, "rev", out):
+        out.write(line[::-1] + "\n")
+        await out.step()
     return ctx.status
 
 

@@ -1,4 +1,4 @@
-"""sed and awk pass their output on in batches, and before they wait."""
+"""Text tools pass their output on in batches, and before they wait."""
 
 from __future__ import annotations
 
@@ -10,7 +10,15 @@ from podwire.emulator.userland.shell.context import STDIO_BYTES, Buffer
 from podwire.emulator.userland.shell.run import run_command
 from tests.support.programs.shells import make_context
 
-COPIES = [["sed", "s/^//"], ["awk", "{ print }"], ["awk", 'BEGIN { while (getline <"-") print }']]
+COPIES = [
+    ["grep", "."],
+    ["cut", "-c1-"],
+    ["fold"],
+    ["cat", "-s"],
+    ["sed", "s/^//"],
+    ["awk", "{ print }"],
+    ["awk", 'BEGIN { while (getline <"-") print }'],
+]
 
 
 class Client(Buffer):
