@@ -122,7 +122,12 @@ async def _open_map(bench: Bench) -> AsyncIterator[None]:
     """Run ``podwire ui`` with a viewer that has received its first frame."""
     pipe = asyncio.subprocess.PIPE
     ui = await asyncio.create_subprocess_exec(
-        *PODWIRE, "ui", "--no-open", stdout=pipe, cwd=bench.folder
+        *PODWIRE,
+        "ui",
+        "--no-open",
+        stdout=pipe,
+        stderr=asyncio.subprocess.DEVNULL,
+        cwd=bench.folder,
     )
     try:
         assert ui.stdout is not None
@@ -153,6 +158,8 @@ async def _first_frame(bench: Bench, count: int) -> None:
             await stack.enter_async_context(_open_map(bench))
 
 
+# The tools read the journal and the Events, which the other rows would fill.
+FRESH: Final = REAL._replace(name="fresh")
 CLIENT: Final = Peer("the client alone", only_commands=True)
 PYTHON: Final = Peer("Python's start", partial(_run, f"{sys.executable} -c pass"), HOST)
 GET_PODS: Final = "kubectl get pods -n NAMESPACE -o wide"
@@ -175,7 +182,7 @@ FEATURES: Final = [
     Feature(
         "podwire.reach",
         "Workloads",
-        6,
+        3,
         partial(_with_manifests, "podwire reach shop.json"),
         HOST,
         PYTHON,
@@ -183,9 +190,9 @@ FEATURES: Final = [
     Feature(
         "podwire.changes",
         "Changes",
-        30,
+        10,
         partial(_changes, "podwire changes"),
-        REAL,
+        FRESH,
         Peer("`kubectl get`", partial(_changes, "kubectl get configmaps")),
     ),
     Feature(
@@ -193,7 +200,7 @@ FEATURES: Final = [
         "Lines of output",
         20_000,
         partial(_run, "podwire exec node-0 -- seq COUNT"),
-        REAL,
+        FRESH,
         Peer("kubectl's", partial(_run, "kubectl exec tools -- seq COUNT")),
     ),
     Feature(
@@ -205,35 +212,35 @@ FEATURES: Final = [
         PYTHON,
     ),
     *(
-        Feature(name, "Pods", 6, partial(_with_pods, command), REAL, peer)
+        Feature(name, "Pods", 3, partial(_with_pods, command), FRESH, peer)
         for name, (command, peer) in WITH_PODS.items()
     ),
     Feature(
         "kubectl.apply",
         "ConfigMaps",
-        20,
+        10,
         partial(_with_objects, ["apply -f objects.json"]),
-        REAL,
+        FRESH,
         CLIENT,
     ),
     Feature(
         "kubectl.label",
         "ConfigMaps",
-        20,
+        10,
         partial(_with_objects, [CREATE, "label -f objects.json a=b"]),
-        REAL,
+        FRESH,
         CLIENT,
     ),
-    Feature("kubectl.custom", "Custom resources with CEL", 20, _custom_resources, REAL, CLIENT),
-    Feature("kubectl.cp", "kB", 1000, _copy, REAL, CLIENT),
-    Feature("helm.install", "Services", 10, _helm, REAL, CLIENT),
-    Feature("map.open", "Until the first frame, pods", 6, _first_frame, REAL, KUBECTL),
+    Feature("kubectl.custom", "Custom resources with CEL", 10, _custom_resources, FRESH, CLIENT),
+    Feature("kubectl.cp", "kB", 1000, _copy, FRESH, CLIENT),
+    Feature("helm.install", "Services", 10, _helm, FRESH, CLIENT),
+    Feature("map.open", "Until the first frame, pods", 3, _first_frame, FRESH, KUBECTL),
     Feature(
         "map.idle",
         f"{IDLE_S} idle seconds, pods",
-        4,
+        3,
         _idle,
-        REAL,
+        FRESH,
         Peer("no map", partial(_idle, has_map=False)),
     ),
 ]

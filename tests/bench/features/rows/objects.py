@@ -128,9 +128,9 @@ ONE_BY_ONE: Final = Peer("ConfigMaps", partial(_one_by_one, partial(obj, "v1", "
 _deployment: Final = partial(_until_ready, partial(workload, "Deployment"))
 DEPLOYMENT: Final = Peer("starting them", _deployment)
 WORKLOADS: Final = {
-    "job": ("A Job, pods", 4, _job),
-    "statefulset": ("A StatefulSet with claims, pods", 4, _stateful_set),
-    "affinity": ("A Deployment with anti-affinity, pods", 6, _spread),
+    "job": ("A Job, pods", 3, _job),
+    "statefulset": ("A StatefulSet with claims, pods", 3, _stateful_set),
+    "affinity": ("A Deployment with anti-affinity, pods", 3, _spread),
 }
 SERIES: Final = {
     "services": ("Services, one by one", partial(service, app="web"), VIRTUAL),
@@ -143,9 +143,14 @@ SERIES: Final = {
     "policies": ("Calico's policies, one by one", _policy, CALICO),
 }
 ACTIONS: Final[dict[str, tuple[str, int, Callable[[Cluster, str], Awaitable[object]]]]] = {
-    "rollout": ("`rollout_restart`, pods", 4, _roll),
-    "idle": ("An idle minute, pods", 6, _idle_minute),
-    "diagnose": ("`diagnose`, pods", 6, lambda cluster, _: cluster.diagnose()),
+    "rollout": ("`rollout_restart`, pods", 3, _roll),
+    "idle": ("An idle minute, pods", 3, _idle_minute),
+    "trace": (
+        "`trace` of a Service, pods",
+        2,
+        lambda cluster, name: cluster.trace("tools", f"web.{name}:80"),
+    ),
+    "diagnose": ("`diagnose`, pods", 3, lambda cluster, _: cluster.diagnose()),
     "matrix": (
         "`trace_matrix`, pods",
         2,
@@ -154,7 +159,7 @@ ACTIONS: Final[dict[str, tuple[str, int, Callable[[Cluster, str], Awaitable[obje
 }
 
 FEATURES: Final = [
-    *on_both_clocks("deployment", "A Deployment, pods", 6, _deployment, STORE),
+    *on_both_clocks("deployment", "A Deployment, pods", 3, _deployment, STORE),
     *(
         Feature(
             f"virtual.{name}",
@@ -167,7 +172,7 @@ FEATURES: Final = [
         for name, (what, size, build) in WORKLOADS.items()
     ),
     *(
-        Feature(f"virtual.{name}", what, 6, partial(_one_by_one, build), stage, ONE_BY_ONE)
+        Feature(f"virtual.{name}", what, 5, partial(_one_by_one, build), stage, ONE_BY_ONE)
         for name, (what, build, stage) in SERIES.items()
     ),
     *(

@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
     from tests.bench.features.model import Bench
 
-# A module whose program holds RECORDS objects.
+# A module that builds RECORDS objects, of which its program keeps KEPT.
 INVENTORY: Final = """\
 from tests.bench.features.stages import application
 
 stock = {f"item-{number}": [number, {"shelf": number % 7}] for number in range(RECORDS)}
 app = application()
-app["stock"] = stock
+app["stock"] = stock = dict(list(stock.items())[:KEPT])
 """
 
 
@@ -66,16 +66,17 @@ async def _replicas(bench: Bench, count: int) -> None:
 async def _crash(bench: Bench, records: int, *, has_data: bool = True) -> None:
     name = unique("inventory")
     module = name.replace("-", "_")
-    source = INVENTORY.replace("RECORDS", str(records if has_data else 0))
+    source = INVENTORY.replace("RECORDS", str(records)).replace("KEPT", str(records * has_data))
     (bench.folder / f"{module}.py").write_text(source)
     sys.path.insert(0, str(bench.folder))
     importlib.invalidate_caches()
     async with bench.cluster.serve(f"{module}:app", name=name, port=80):
-        # The restart builds the data again, which is the application's own work.
-        crash = bench.cluster.crash(name)
-        async with contextlib.AsyncExitStack() as stack:
-            with bench.timed():
-                await stack.enter_async_context(crash)
+        with bench.timed():
+            async with bench.cluster.crash(name):
+                pass
+            await bench.cluster.wait(f"pod/{name}")
+            await bench.cluster.wait(f"service/{name}", "served")
+            await get(bench, name)
     sys.path.remove(str(bench.folder))
 
 
@@ -177,11 +178,10 @@ GET: Final = Peer("`get`", _get_pod)
 AIOHTTP: Final = Peer("aiohttp's", partial(_served, application))
 ASYNCIO: Final = Peer("real time", stage=HOST)
 CALLS: Final[dict[str, tuple[int, Callable[[Any], Any]]]] = {
-    "exec": (3, lambda cluster: cluster.exec("tools", "true", check=True)),
+    "exec": (2, lambda cluster: cluster.exec("tools", "true", check=True)),
     "call": (2, lambda cluster: cluster.call(_nothing)),
-    "trace": (2, lambda cluster: cluster.trace("tools", "store:80")),
-    "routes": (20, lambda cluster: cluster.node("node-0").routes()),
-    "topology": (20, lambda cluster: cluster.topology()),
+    "routes": (5, lambda cluster: cluster.node("node-0").routes()),
+    "topology": (5, lambda cluster: cluster.topology()),
 }
 
 FEATURES: Final = [
@@ -197,10 +197,10 @@ FEATURES: Final = [
     ),
     *on_both_clocks(
         "crash",
-        "`crash` of served code, records",
+        "`crash` and restart of served code, records",
         6000,
         _crash,
-        Peer("no data", partial(_crash, has_data=False)),
+        Peer("dropping the data", partial(_crash, has_data=False)),
     ),
     *(
         feature
@@ -211,7 +211,7 @@ FEATURES: Final = [
         feature
         for kind in ("cut", "hang")
         for feature in on_both_clocks(
-            kind, f"`{kind}` of a pod, faults", 3, partial(_faults, kind, "spare"), GET
+            kind, f"`{kind}` of a pod, faults", 2, partial(_faults, kind, "spare"), GET
         )
     ),
     Feature(

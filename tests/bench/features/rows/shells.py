@@ -18,7 +18,7 @@ PORTABLE: Final = {
     "functions": ("Function calls", 500, f"f() {{ n=$(($1 * 2)); }}; {EACH} f $i; done"),
     "strings": ("`case` and `${…}`", 500, f"{EACH} case a/$i in */*5) n=${{i%5}};; esac; done"),
     "read": ("`while read`, lines", 500, "seq $1 | while read -r line; do n=$line; done"),
-    "substitution": ("`$(…)`", 100, f"{EACH} n=$(echo $i); done"),
+    "substitution": ("`$(…)`", 50, f"{EACH} n=$(echo $i); done"),
     "append": ("`>>`, lines", 200, f"{EACH} echo line $i >>log; done; rm log"),
     "files": (
         "Files, with `ls`, `find`, `rm`",
@@ -26,6 +26,8 @@ PORTABLE: Final = {
         f"mkdir d; {EACH} echo >d/$i; done; ls -l d; find d -name '*1'; rm -r d",
     ),
     "grep": ("`grep`, lines", 10_000, "seq $1 | grep -c '1.*[0-4]$\\|^1$'"),
+    "output": ("`grep` to the client, lines", 1000, "seq $1 | grep ."),
+    "jq": ("`jq`, commands", 2, f"{EACH} echo '[1]' | jq '.[0]'; done"),
     "sed": ("`sed`, lines", 5000, "seq $1 | sed 's/\\([0-9]\\)0/\\1-/g' | tail -n 1"),
     "awk": ("`awk`, lines", 5000, "seq $1 | awk '{ s[$1 % 7] += $1 } END { print s[1] }'"),
     "sort": (
@@ -37,20 +39,19 @@ PORTABLE: Final = {
 ADDRESS: Final = "198.18.$((i / 250)).$((i % 250))"
 # Where each runs, and a script that needs the cluster.
 EMULATED: Final = {
-    "pod.curl": ("tools", "Commands", 10, f"{EACH} curl -sf -o /dev/null store; done"),
-    "pod.dig": ("tools", "Commands", 10, f"{EACH} dig +short +search store; done"),
+    "pod.curl": ("tools", "Commands", 5, f"{EACH} curl -sf -o /dev/null store; done"),
+    "pod.dig": ("tools", "Commands", 5, f"{EACH} dig +short +search store; done"),
     "pod.nc": (
         "tools",
         "Commands",
-        20,
+        5,
         f"to=$(dig +short +search store); {EACH} nc -z $to 80; done",
     ),
-    "pod.jq": ("tools", "Commands", 5, f"{EACH} echo '[1]' | jq '.[0]'; done"),
-    "node.kubectl": ("node-2", "Commands", 10, f"{EACH} kubectl get pods; done"),
+    "node.kubectl": ("node-2", "Commands", 5, f"{EACH} kubectl get pods; done"),
     "node.etcdctl": (
         "node-2",
         "Puts",
-        10,
+        5,
         f"{EACH} etcdctl --endpoints=http://172.17.4.51:2379 put /bench $i; done",
     ),
     "node.route": (
