@@ -26,12 +26,13 @@ from podwire.emulator.userland.permissions import (
     executable_if_script,
 )
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+from podwire.emulator.userland.shell.path_tables import FileTable, PathTable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, MutableMapping
     from pathlib import Path
 
-    Content = bytes | bytearray | LargeFile
+    from podwire.emulator.userland.shell.path_tables import Content
 
 # The total size of the files that a file system keeps in memory, and of those on disk.
 MEMORY_FILES_LIMIT_BYTES: Final = 8 * 1024 * 1024
@@ -132,26 +133,25 @@ class MemoryFiles:
         self._disk = disk
         self._disk_limit = disk_limit
         self.permissions: MutableMapping[str, Permissions] = {}
-        self._files: dict[str, tuple[Content, float]] = dict(files or {})
+        self._files = FileTable(files)
         self._generated: Mapping[str, Callable[[], bytes]] = dict(generated or {})
-        self._directories: dict[str, None] = dict.fromkeys(("/", *directories))
+        self._directories = PathTable[None](dict.fromkeys(("/", *directories)))
         self._mounts: dict[str, tuple[MemoryFiles, str, bool]] = {}
         self._limit = limit
 
     def replace_files(self, files: Mapping[str, tuple[bytes, float]]) -> None:
         """Put other files in the place of all; unchanged ones keep their time."""
         known = self._files
-        self._files = {
-            path: known[path] if path in known and known[path][0] == file[0] else file
-            for path, file in files.items()
-        }
+        self._files = FileTable()
+        for path, file in files.items():
+            self._files[path] = known[path] if path in known and known[path][0] == file[0] else file
         if self.copy is not None and self._files != known:
             self.copy.update()
 
     def snapshot(self) -> MemoryFiles:
         """Return a copy of a read-only volume that ``replace_files`` does not affect."""
         snapshot = copy.copy(self)
-        snapshot._files, snapshot.copy = dict(self._files), None
+        snapshot._files, snapshot.copy = FileTable(self._files), None
         return snapshot
 
     def as_user(self, user: Identity) -> MemoryFiles:
@@ -261,12 +261,11 @@ class MemoryFiles:
 
     def memory(self) -> int:
         """Bytes of files that are held in memory, without mounted volumes."""
-        kept = (content for content, _ in self._files.values())
-        return sum(len(content) for content in kept if not isinstance(content, LargeFile))
+        return self._files.in_memory
 
     def total_size(self) -> int:
         """Bytes of all files, in memory and on disk, without mounted volumes."""
-        return sum(len(content) for content, _ in self._files.values())
+        return self._files.in_memory + self._files.on_disk
 
     def size(self, path: str) -> int:
         """The file's size."""
@@ -326,17 +325,14 @@ class MemoryFiles:
         """A file's new content; OSError ENOSPC if there is no room for it."""
         size = len(before) + len(data)
         to_disk = self._disk is not None and size > LARGE_FILE_BYTES
-        used = sum(
-            len(each)
-            for other, (each, _) in self._files.items()
-            if other != name and isinstance(each, LargeFile) == to_disk
-        )
+        replaced = self._files[name][0] if name in self._files else b""
+        used = self._files.on_disk if to_disk else self._files.in_memory
+        if isinstance(replaced, LargeFile) == to_disk:
+            used -= len(replaced)
         if used + size > (self._disk_limit if to_disk else self._limit):
             raise linux.error(linux.ENOSPC, path=name)
-        if self.capacity:
-            replaced = len(self._files[name][0]) if name in self._files else 0
-            if self.total_size() - replaced + size > self.capacity:
-                raise linux.error(linux.ENOSPC, path=name)
+        if self.capacity and self.total_size() - len(replaced) + size > self.capacity:
+            raise linux.error(linux.ENOSPC, path=name)
         if isinstance(before, LargeFile):
             before.append(data)
             return before
@@ -438,13 +434,12 @@ class MemoryFiles:
         }
 
     def _is_dir(self, name: str) -> bool:
-        if name in self._directories:
+        directories = self._directories
+        if name in directories or directories.has_below(name) or self._files.has_below(name):
             return True
         prefix = name.rstrip("/") + "/"
         return any(
-            each.startswith(prefix)
-            for table in (self._files, self._generated, self._directories, self._mounts)
-            for each in table
+            each.startswith(prefix) for table in (self._generated, self._mounts) for each in table
         )
 
     def is_dir(self, path: str) -> bool:

@@ -12,13 +12,14 @@ from podwire.emulator.userland.shell.files import (
     normalize,
 )
 from podwire.emulator.userland.shell.large_files import LargeFile
+from podwire.emulator.userland.shell.path_tables import FileTable, PathTable
 from podwire.emulator.userland.shell.stored_permissions import StoredPermissions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from podwire.emulator.userland.shell.files import Content
+    from podwire.emulator.userland.shell.path_tables import Content
 
 # What every Linux node has, also if nothing has needed it here yet.
 _ALWAYS_THERE: Final = (
@@ -102,10 +103,6 @@ class HostFiles(MemoryFiles):
             raise linux.error(linux.ENOSPC, path=name)
         return b""
 
-    def memory(self) -> int:
-        """None of them is in memory."""
-        return 0
-
     def clear(self) -> None:
         """Nothing: they are the node's."""
 
@@ -140,14 +137,14 @@ class _NodeFile(LargeFile):
         return self._files.read_part(self._path, offset, size)
 
 
-class _Nothing(dict[str, None]):
+class _Nothing(PathTable[None]):
     """The node knows its directories itself."""
 
     def __setitem__(self, name: str, value: None) -> None: ...
     def __delitem__(self, name: str) -> None: ...
 
 
-class _Table(dict[str, "tuple[Content, float]"]):
+class _Table(FileTable):
     """The node's files, as if they were a dict."""
 
     def __init__(self, files: HostFiles) -> None:
