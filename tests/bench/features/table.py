@@ -12,6 +12,7 @@ from tests.bench.features import worker
 from tests.bench.features.growth import growth
 from tests.bench.features.rows import FEATURES
 from tests.bench.rows import amount, header, left_out, line, rounded
+from tests.support.client_versions import CACHE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -22,10 +23,12 @@ if TYPE_CHECKING:
 
 def _measure(version: Tree, names: Sequence[str]) -> Iterator[tuple[str, list[float]]]:
     """Yield the costs of one stage's jobs; after a failure, a new worker takes the remaining."""
+    # The tree has a separate cache, which lacks the peers.
+    env = version.tools().env | {"XDG_CACHE_HOME": str(CACHE)}
     while names:
         with tempfile.NamedTemporaryFile("r", prefix="pw-bench-") as results:
             argv = [sys.executable, "-m", worker.__name__, results.name, *names]
-            done = subprocess.run(argv, env=version.tools().env, stdout=sys.stderr, check=False)
+            done = subprocess.run(argv, env=env, stdout=sys.stderr, check=False)
             costs = [json.loads(each) for each in results]
         yield from zip(names, costs, strict=False)
         if len(costs) < len(names):

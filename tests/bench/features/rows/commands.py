@@ -91,7 +91,7 @@ async def _copy(bench: Bench, size_kb: int) -> None:
 
 
 async def _helm(bench: Bench, count: int) -> None:
-    (helm, *_) = fetched("helm").values()
+    helm = next(iter(fetched("helm").values()), "helm")
     templates = bench.folder / "chart/templates"
     templates.mkdir(parents=True, exist_ok=True)
     (templates.parent / "Chart.yaml").write_text("apiVersion: v2\nname: chart\nversion: 1.0.0\n")
@@ -165,6 +165,7 @@ PYTHON: Final = Peer("Python's start", partial(_run, f"{sys.executable} -c pass"
 GET_PODS: Final = "kubectl get pods -n NAMESPACE -o wide"
 KUBECTL: Final = Peer("`kubectl get`", partial(_with_pods, GET_PODS))
 UP: Final = Peer("`up`", partial(_life, []))
+RING: Final = "--networks gossip --topology ring --nodes 4 --runs 1 --settle 30s"
 CREATE: Final = "create -f objects.json"
 WITH_PODS: Final = {
     "podwire.trace": ("podwire trace tools web.NAMESPACE:80", KUBECTL),
@@ -205,9 +206,9 @@ FEATURES: Final = [
     ),
     Feature(
         "podwire.compare",
-        "Runs on 3 nodes",
-        2,
-        partial(_run, "podwire compare --networks flannel --nodes 3 --runs COUNT"),
+        "A ring of 4 nodes, seconds",
+        20,
+        partial(_run, f"podwire compare {RING} --duration COUNTs"),
         HOST,
         PYTHON,
     ),

@@ -172,7 +172,7 @@ FEATURES: Final = [
         for name, (what, size, build) in WORKLOADS.items()
     ),
     *(
-        Feature(f"virtual.{name}", what, 5, partial(_one_by_one, build), stage, ONE_BY_ONE)
+        Feature(f"virtual.{name}", what, 4, partial(_one_by_one, build), stage, ONE_BY_ONE)
         for name, (what, build, stage) in SERIES.items()
     ),
     *(

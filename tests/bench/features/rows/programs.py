@@ -31,11 +31,26 @@ if TYPE_CHECKING:
 
 # A module that builds RECORDS objects, of which its program keeps KEPT.
 INVENTORY: Final = """\
+import asyncio
+
 from tests.bench.features.stages import application
 
-stock = {f"item-{number}": [number, {"shelf": number % 7}] for number in range(RECORDS)}
+class Item:
+    def __init__(self, number):
+        self.shelves = [number % 7]
+
+stock = {f"item-{number}": Item(number) for number in range(RECORDS)}
 app = application()
 app["stock"] = stock = dict(list(stock.items())[:KEPT])
+
+async def audit():
+    while True:
+        await asyncio.sleep(60)
+
+async def start(app):
+    app["audit"] = asyncio.create_task(audit())
+
+app.on_startup.append(start)
 """
 
 
@@ -198,7 +213,7 @@ FEATURES: Final = [
     *on_both_clocks(
         "crash",
         "`crash` and restart of served code, records",
-        6000,
+        8000,
         _crash,
         Peer("dropping the data", partial(_crash, has_data=False)),
     ),

@@ -20,12 +20,12 @@ def test_nothing(number):
 WITH_CLUSTER: Final = """
 @pytest.fixture(scope="session")
 def podwire_settings():
-    return {"nodes": 2}
+    return {"nodes": 1, "dns": False}
 
 MARKER
 @pytest.mark.parametrize("number", range(COUNT))
 async def test_a_node(FIXTURE, number):
-    assert await FIXTURE.get("node/node-1")
+    assert await FIXTURE.get("node/node-0")
 """
 SEARCH: Final = """
 import asyncio
@@ -56,11 +56,15 @@ async def _pytest(source: str, bench: Bench, count: int, *, plugin: bool = True)
 
 NO_PLUGIN: Final = Peer("pytest alone", partial(_pytest, PLAIN, plugin=False))
 VIRTUAL_TEST: Final = _with_cluster(
-    "podwire_cluster", '@pytest.mark.podwire(time="virtual", nodes=2)'
+    "podwire_cluster", '@pytest.mark.podwire(time="virtual", nodes=1, dns=False)'
 )
 SUITES: Final = {
     "unused": ("Tests without a cluster", 100, PLAIN),
-    "real": ("Tests with a cluster each", 2, _with_cluster("podwire_cluster")),
+    "real": (
+        "Tests with a cluster each",
+        2,
+        _with_cluster("podwire_cluster", "@pytest.mark.podwire(nodes=1, dns=False)"),
+    ),
     "virtual": ("Tests with a cluster each, in virtual time", 2, VIRTUAL_TEST),
     "shared": ("Tests with `podwire_shared`", 5, _with_cluster("podwire_shared")),
     "search": ("Runs of a fault search", 2, SEARCH),

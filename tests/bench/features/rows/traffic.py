@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from tests.bench.features.model import WAIT_S, Feature, Peer
+from tests.bench.features.model import Feature, Peer
 from tests.bench.features.stages import (
     CALICO,
     LOOPBACK,
@@ -105,14 +105,13 @@ async def _through_a_url(bench: Bench, count: int) -> None:
                     assert await response.read()
 
 
-async def _through(manifests: list[dict[str, Any]], path: str, bench: Bench, count: int) -> None:
+async def _through(manifests: list[dict[str, Any]], bench: Bench, count: int) -> None:
     """Send requests to the address in the status of the first manifest."""
     await bench.cluster.apply(manifests)
     name = f"{manifests[0]['kind'].lower()}/front"
-    found = await bench.cluster.wait(name, f"jsonpath={{.status.{path}}}", timeout=WAIT_S)
-    assert found is not None
     await asyncio.sleep(30)  # in virtual time, until the proxy is ready
-    (address,) = found["status"].get("addresses") or found["status"]["loadBalancer"]["ingress"]
+    status = (await bench.cluster.get(name))["status"]
+    (address,) = status.get("addresses") or status["loadBalancer"]["ingress"]
     await requests(bench, count, address.get("ip") or address["value"])
 
 
@@ -123,13 +122,10 @@ _GATEWAY: Final = {"gatewayClassName": "podwire", "listeners": _LISTENERS}
 _RULES: Final = [{"backendRefs": [{"name": "store", "port": 80}]}]
 _ROUTE: Final = {"parentRefs": [{"name": "front"}], "rules": _RULES}
 FRONTS: Final = {
-    "LoadBalancer": partial(
-        _through, [service("front", "store", type="LoadBalancer")], "loadBalancer.ingress"
-    ),
+    "LoadBalancer": partial(_through, [service("front", "store", type="LoadBalancer")]),
     "Ingress": partial(
         _through,
         [obj("networking.k8s.io/v1", "Ingress", "front", spec={"defaultBackend": _BACKEND})],
-        "loadBalancer.ingress",
     ),
     "Gateway": partial(
         _through,
@@ -137,7 +133,6 @@ FRONTS: Final = {
             obj(_GATEWAY_API, "Gateway", "front", spec=_GATEWAY),
             obj(_GATEWAY_API, "HTTPRoute", "front", spec=_ROUTE),
         ],
-        "addresses",
     ),
 }
 
@@ -180,7 +175,7 @@ FEATURES: Final = [
         Feature(
             f"virtual.{kind.lower()}",
             f"{kind}, requests",
-            20,
+            10,
             job,
             PROXIES,
             Peer("a ClusterIP", requests),
