@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fnmatch
 import posixpath
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base import linux
@@ -22,6 +23,10 @@ MAX_WORD_BYTES: Final = 4096
 COMMAND_LINE: Final = "command line"
 # The real nginx has no limit and stops at that of open files.
 MAX_INCLUDE_DEPTH: Final = 50
+# The rest of a run of characters that have no special meaning in their place.
+_BLANKS: Final = re.compile(r"[ \t\r\n]*")
+_PLAIN: Final = re.compile(r"[^ \t\r\n;{\\]*")
+_QUOTED: Final = re.compile(r"""[^"'\\]*""")
 _ESCAPES: Final = {'"': '"', "'": "'", "\\": "\\", "t": "\t", "r": "\r", "n": "\n"}
 
 
@@ -86,7 +91,7 @@ class _Words:
         while self._at < len(text):
             char = text[self._at]
             if char in " \t\r\n":
-                self._skip(1)
+                self._skip_run(_BLANKS)
             elif char == "#":
                 end = text.find("\n", self._at)
                 self._at = len(text) if end < 0 else end
@@ -112,6 +117,12 @@ class _Words:
         self._at += count
         return skipped
 
+    def _skip_run(self, rest: re.Pattern[str]) -> str:
+        """Skip one character, and those after it that match."""
+        run = rest.match(self._text, self._at + 1)
+        assert run is not None
+        return self._skip(run.end() - self._at)
+
     def _escape(self) -> str:
         pair = self._skip(2)
         return _ESCAPES.get(pair[1:], pair)
@@ -128,8 +139,8 @@ class _Words:
                 if after and after not in " \t\r\n;{)":
                     raise self.error(f'unexpected "{after}"')
                 return "".join(found)
-            found.append(self._escape() if char == "\\" else self._skip(1))
-            size += len(char.encode("utf-8", "surrogateescape"))
+            found.append(self._escape() if char == "\\" else self._skip_run(_QUOTED))
+            size += 1 if char == "\\" else len(found[-1].encode("utf-8", "surrogateescape"))
             if size > MAX_WORD_BYTES:
                 text = f'too long parameter, probably missing terminating "{quote}" character'
                 raise self.error(text, start)
@@ -142,7 +153,7 @@ class _Words:
             char = self._text[self._at]
             if char in " \t\r\n;" or (char == "{" and found[-1:] != ["$"]):
                 break
-            found.append(self._escape() if char == "\\" else self._skip(1))
+            found += [self._escape()] if char == "\\" else self._skip_run(_PLAIN)
             if len(found) > MAX_WORD_BYTES:
                 raise self.error(f'too long parameter "{"".join(found[:10])}..." started', start)
         return "".join(found)
